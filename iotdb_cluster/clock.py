@@ -50,11 +50,11 @@ class RequestProgress:
         self.at_ms: int | None = None
 
     @staticmethod
-    def current() -> "RequestProgress":
+    def current() -> RequestProgress:
         """Return the progress object of this thread, creating it if needed. In the simulator, each task has its own."""
         return _CURRENT.get(None) or RequestProgress().make_current()
 
-    def make_current(self) -> "RequestProgress":
+    def make_current(self) -> RequestProgress:
         _CURRENT.set(self)
         return self
 
@@ -86,11 +86,11 @@ class Deadline:
         self._silence_ms = silence_ms
 
     @classmethod
-    def after(cls, clock: Clock, timeout_ms: int) -> "Deadline":
+    def after(cls, clock: Clock, timeout_ms: int) -> Deadline:
         return cls(clock.now_ms() + timeout_ms)
 
     @classmethod
-    def after_silence(cls, clock: Clock, timeout_ms: int) -> "Deadline":
+    def after_silence(cls, clock: Clock, timeout_ms: int) -> Deadline:
         """Create a deadline whose timeout restarts whenever the current request makes progress."""
         return cls(clock.now_ms() + timeout_ms, RequestProgress.current(), timeout_ms)
 
@@ -101,7 +101,7 @@ class Deadline:
             return self._first_ms
         return max(self._first_ms, progress.at_ms + self._silence_ms)
 
-    def fixed(self) -> "Deadline":
+    def fixed(self) -> Deadline:
         """Return a copy that progress no longer extends.
 
         Retries need such a deadline, because sending a request again and again is no real progress.
@@ -115,7 +115,7 @@ class Deadline:
     def has_passed(self, now_ms: int) -> bool:
         return now_ms >= self.at_ms
 
-    def __lt__(self, other: "Deadline") -> bool:
+    def __lt__(self, other: Deadline) -> bool:
         return self.at_ms < other.at_ms
 
     def __repr__(self) -> str:

@@ -362,7 +362,7 @@ class Overloaded(Busy, NoLeader):
     """
 
     @classmethod
-    def because(cls, cause: str) -> "Overloaded":
+    def because(cls, cause: str) -> Overloaded:
         return cls(f"{OVERLOADED}{cause}. The request had no effect: try again, or send less at a time")
 
     @classmethod

@@ -57,7 +57,7 @@ def _configured_name() -> str | None:
 
     try:
         return tzlocal.get_localzone_name()
-    except (LookupError, OSError, ValueError):
+    except LookupError, OSError, ValueError:
         return None
 
 

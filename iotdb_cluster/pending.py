@@ -6,22 +6,20 @@ runs the same coroutines on virtual time.
 
 import threading
 from collections.abc import Callable, Coroutine, Generator, Sequence
-from typing import Any, Generic, TypeAlias, TypeVar, cast
+from typing import Any, cast
 
 from iotdb_cluster.clock import Clock, Deadline, RequestProgress
 from iotdb_cluster.errors import OutcomeUnknown
 
-T = TypeVar("T")
-
 LOOK_MS = 500
 """How often a request that waits for another thread's transfer checks whether the transfer has advanced."""
 
-Suspension: TypeAlias = "Pending[Any] | Within[Any]"
+type Suspension = Pending[Any] | Within[Any]
 """What a waiting coroutine yields. Resume the coroutine when `pending` is done, or when `deadline`, if any, has passed.
 """
 
 
-class Pending(Generic[T]):
+class Pending[T]:
     """A value or an error that arrives later, as a future. Only the first outcome counts. Thread-safe.
 
     Invariant: each callback is called exactly once, after the outcome is set. `_callbacks` is None from then on.
@@ -40,7 +38,7 @@ class Pending(Generic[T]):
         return self._callbacks is None
 
     @property
-    def pending(self) -> "Pending[T]":
+    def pending(self) -> Pending[T]:
         return self
 
     @property
@@ -70,7 +68,7 @@ class Pending(Generic[T]):
             raise self._error
         return cast(T, self._value)
 
-    def add_done_callback(self, callback: "Callable[[Pending[T]], None]") -> None:
+    def add_done_callback(self, callback: Callable[[Pending[T]], None]) -> None:
         """Call `callback(self)` once the future is settled, in the settling thread. The callback must not raise.
 
         If the future is settled already, the callback runs at once in the calling thread.
@@ -109,7 +107,7 @@ class Pending(Generic[T]):
             raise OutcomeUnknown(f"no answer within {timeout_s} s")
         return self.result()
 
-    def within(self, deadline: Deadline, error: Exception | None = None) -> "Within[T]":
+    def within(self, deadline: Deadline, error: Exception | None = None) -> Within[T]:
         """Return an awaitable that waits until `deadline`, then raises `error` (by default `OutcomeUnknown`)."""
         return Within(self, deadline, error)
 
@@ -130,7 +128,7 @@ class Pending(Generic[T]):
         return True
 
 
-class Within(Generic[T]):
+class Within[T]:
     """A pending value with a deadline. Awaiting it raises an error if the deadline passes before the value arrives."""
 
     __slots__ = ("deadline", "error", "pending")
@@ -148,7 +146,7 @@ class Within(Generic[T]):
         return self.pending.result()
 
 
-class BlockingCall(Pending[T]):
+class BlockingCall[T](Pending[T]):
     """A call that the waiting thread carries out itself.
 
     `send()` sends the request and returns the function `receive(timeout_s)`, which reads the answer. So one thread can
@@ -183,7 +181,7 @@ class BlockingCall(Pending[T]):
         return self.done
 
 
-async def gather(coroutines: Sequence[Coroutine[Any, Any, T]]) -> list[T]:
+async def gather[T](coroutines: Sequence[Coroutine[Any, Any, T]]) -> list[T]:
     """Run several coroutines at the same time in one thread and return their values in order.
 
     All run up to their first call before any answer is awaited. The first error, in order, ends the others.
@@ -201,7 +199,7 @@ async def gather(coroutines: Sequence[Coroutine[Any, Any, T]]) -> list[T]:
             coroutine.close()
 
 
-class _Started(Generic[T]):
+class _Started[T]:
     """A coroutine that has run up to its first await, with the awaited call in flight."""
 
     def __init__(self, coroutine: Coroutine[Any, Any, T]) -> None:
@@ -258,11 +256,11 @@ class _Look(Within[Any]):
 
     __slots__ = ()
 
-    def __await__(self) -> Generator[Suspension, None, None]:
+    def __await__(self) -> Generator[Suspension]:
         yield self
 
 
-async def while_advancing(
+async def while_advancing[T](
     pending: Pending[T],
     advanced_at_ms: Callable[[], int | None],
     clock: Clock,
@@ -298,7 +296,7 @@ def backoff_ms(attempt: int, first_ms: int, longest_ms: int) -> int:
     return min(first_ms << min(attempt, 16), max(first_ms, longest_ms))
 
 
-def drive(coroutine: Coroutine[Any, None, T], clock: Clock) -> T:
+def drive[T](coroutine: Coroutine[Any, None, T], clock: Clock) -> T:
     """Run a coroutine in the calling thread, blocking on whatever it awaits."""
     try:
         while True:

@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, fields
 from difflib import get_close_matches
 from enum import Enum
-from typing import Any, TypeVar
+from typing import Any
 
 from iotdb_cluster.errors import RequestError, StartRefused
 from iotdb_cluster.machine_zones import machine_zone
@@ -23,7 +23,6 @@ from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.zones import zone_fault
 
-T = TypeVar("T", int, bool, str)
 Check = Callable[[Any], str | None]
 """A validator of a setting. It returns the rule that a value breaks, or None if the value is allowed."""
 
@@ -56,7 +55,9 @@ class Section(Enum):
     STORAGE = "Directories, files and memory."
     LOGGING = "The log of the node."
 
-    def setting(self, default: T, meaning: str, check: Check | None = None, *, secret: bool = False) -> T:
+    def setting[T: (int, bool, str)](
+        self, default: T, meaning: str, check: Check | None = None, *, secret: bool = False
+    ) -> T:
         """Declare a field of `Settings` in this section."""
         return field(default=default, repr=not secret, metadata={"section": self, "meaning": meaning, "check": check})
 

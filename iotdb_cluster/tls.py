@@ -255,7 +255,7 @@ class Tls:
     """For a caller: the name in the other side's certificate, if it is not the one in the address."""
 
     @classmethod
-    def in_mode(cls, mode: str, certificates: Certificates | None, *, verifies_callers: bool = False) -> "Tls | None":
+    def in_mode(cls, mode: str, certificates: Certificates | None, *, verifies_callers: bool = False) -> Tls | None:
         """Build the configuration for a value of `client_tls` or `peer_tls`.
 
         Return None if TLS is off or has no certificates.

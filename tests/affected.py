@@ -52,7 +52,7 @@ def affected_since(base):
         # A file that has moved counts at both of its paths.
         changed = git("diff", "--name-only", "--no-renames", "--merge-base", base, "--")
         new = git("ls-files", "--others", "--exclude-standard")
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         sys.stderr.write(f"git cannot list the changes since {base}, so all slow tests run.\n")
         return [ALL]
     return [directory for directory in selected([*changed, *new]) if Path(directory).is_dir()]

@@ -2,7 +2,6 @@
 
 import threading
 from collections.abc import Callable
-from typing import TypeVar
 
 import pytest
 from hypothesis import given, settings
@@ -12,7 +11,6 @@ from iotdb_cluster.clock import Deadline, MonotonicClock
 from iotdb_cluster.errors import NoLeader, OutcomeUnknown
 from iotdb_cluster.pending import BlockingCall, Pending, backoff_ms, drive, gather, pause
 
-T = TypeVar("T")
 CLOCK = MonotonicClock()
 
 
@@ -99,7 +97,7 @@ def test_in_any_interleaving_all_waiters_see_the_one_outcome(waiters: int, settl
     assert won * waiters == seen
 
 
-async def value_of(pending: Pending[T]) -> T:
+async def value_of[T](pending: Pending[T]) -> T:
     return await pending
 
 

@@ -39,7 +39,7 @@ class SmallCluster(Cluster):
         self._jobs = self.directory / small_node.JOBS
 
     @contextmanager
-    def running(self, *, records_jobs: bool = False, **settings: Any) -> Iterator["SmallCluster"]:
+    def running(self, *, records_jobs: bool = False, **settings: Any) -> Iterator[SmallCluster]:
         """Start on an empty directory, and remove it afterwards. The rate of copies has no effect on memory."""
         self.directory.mkdir(parents=True)
         if records_jobs:
@@ -82,7 +82,7 @@ class SmallCluster(Cluster):
         node = self.local.nodes[0]
         return f"{node.ip}:{node.client_port}"
 
-    def command(self, *words: str) -> "subprocess.Popen[bytes]":
+    def command(self, *words: str) -> subprocess.Popen[bytes]:
         """Begin `iotdb-cluster` of this cluster's release, in its directory."""
         node = self.local.nodes[0]
         variables = {

@@ -5,9 +5,6 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from enum import Enum, auto
 from pathlib import Path
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
 class Protocol(Enum):
@@ -47,7 +44,7 @@ def process_cpu_s(pid: int) -> float:
     return time.clock_gettime((~pid << 3) | 2)
 
 
-def wait_for(find: Callable[[], T | None], what: str, timeout_s: float = 120) -> T:
+def wait_for[T](find: Callable[[], T | None], what: str, timeout_s: float = 120) -> T:
     """The first true result of `find`. A server that does not listen yet is asked again."""
     ends_at_s, failure = time.monotonic() + timeout_s, None
     while time.monotonic() < ends_at_s:

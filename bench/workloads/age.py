@@ -42,7 +42,7 @@ class _Figures:
     cluster: Cluster
     plant_name: str
     name: str
-    base: "_Figures | None" = None
+    base: _Figures | None = None
     values: dict[str, float | None] = field(default_factory=dict)
 
     def add(self, case: str, unit: str, value: float | None) -> None:

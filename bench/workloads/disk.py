@@ -107,7 +107,7 @@ class Readings(NamedTuple):
     values: Values
 
     @classmethod
-    def of(cls, recipe: Recipe, days: int) -> "Readings":
+    def of(cls, recipe: Recipe, days: int) -> Readings:
         random = np.random.default_rng(1)
         values = recipe.as_sent(50 + random.normal(0, STEP, (SERIES, days * ROWS_A_DAY)).cumsum(axis=1))
         delays = random.choice(recipe.delays_ms, values.shape)

@@ -87,7 +87,7 @@ class _Sites(NamedTuple):
         return Link((node.ip, node.client_port), kbit=kbit, round_trip_s=round_trip_s)
 
     @contextmanager
-    def sender(self, database: str, *flags: str, link: Link | None = None) -> Iterator["subprocess.Popen[str]"]:
+    def sender(self, database: str, *flags: str, link: Link | None = None) -> Iterator[subprocess.Popen[str]]:
         """The pipe has the name of its database."""
         nodes = ",".join(f"{node.ip}:{node.client_port}" for node in self.edge.local.nodes)
         port = self.centre.local.nodes[0].client_port if link is None else link.address[1]

@@ -143,7 +143,7 @@ def _cpu_ms(clients: _Clients, database: str, rounds: Sequence[Sequence[int]]) -
     for system in systems:
         if isinstance(system, InfluxDb):
             wait_for(partial(system.has_snapshot, database), "InfluxDB has written its snapshot")
-    wait_for(lambda: all(map(_is_quiet, systems, _busy_shares(systems))), "the compactions have ended")
+    wait_for(lambda: all(map(_is_quiet, systems, _busy_shares(systems), strict=True)), "the compactions have ended")
     took_s, requests = time.monotonic() - begun_at_s, sum(map(sum, rounds))
     return {
         system: 1000 * (_cpu_s(system) - before_s[system] - share * took_s) / (requests * len(clients[system]))

@@ -43,7 +43,7 @@ class Device(NamedTuple):
     values: np.ndarray
 
     @classmethod
-    def of(cls, name: str, points: int, width: int, *, is_sparse: bool) -> "Device":
+    def of(cls, name: str, points: int, width: int, *, is_sparse: bool) -> Device:
         random = np.random.default_rng(150)
         rows = np.arange(points) if is_sparse else np.arange(points) // width
         tags = random.permutation(points) % width if is_sparse else np.arange(points) % width

@@ -112,9 +112,7 @@ def backup(
             raise typer.Exit(FAILED_AFTER_BACKUP)
 
 
-def _record_and_prune(
-    calls: "ClusterCalls | None", archive: "Archive", made: "BackupGeneration", keep: int | None
-) -> None:
+def _record_and_prune(calls: ClusterCalls | None, archive: Archive, made: BackupGeneration, keep: int | None) -> None:
     from iotdb_cluster.apps.backup.pruning import prune
     from iotdb_cluster.apps.backup.sources import state_of
     from iotdb_cluster.cluster.metagroup.backups import BackupMade, encode_step
@@ -131,7 +129,7 @@ def _record_and_prune(
         raise typer.Exit(FAILED_AFTER_BACKUP) from error
 
 
-def described(generation: "BackupGeneration") -> str:
+def described(generation: BackupGeneration) -> str:
     from iotdb_cluster.apps.backup.archive import number_of, time_of
 
     size = size_text(sum(file.size for file in generation.files))
@@ -151,7 +149,7 @@ def _inspect(dest: str, decoded_max_mb: int, *, lists: bool, verifies: bool) -> 
         raise typer.Exit(1)
 
 
-def _list(archive: "Archive") -> bool:
+def _list(archive: Archive) -> bool:
     is_whole = True
     for name in archive.names():
         try:
@@ -162,7 +160,7 @@ def _list(archive: "Archive") -> bool:
     return is_whole
 
 
-def _verify(archive: "Archive") -> bool:
+def _verify(archive: Archive) -> bool:
     from iotdb_cluster.apps.backup.archive import number_of
     from iotdb_cluster.apps.backup.backups import damage_in
     from iotdb_cluster.cli.progress_bar import ProgressBar
@@ -178,7 +176,7 @@ def _verify(archive: "Archive") -> bool:
     return all(verdict == "whole" for verdict in verdicts.values())
 
 
-def _verdict_on_size(archive: "Archive", name: str) -> str:
+def _verdict_on_size(archive: Archive, name: str) -> str:
     from iotdb_cluster.apps.backup.backups import check_sizes
 
     try:
@@ -285,7 +283,7 @@ def _report_damage(damaged: Sequence[Corruption]) -> None:
         )
 
 
-def _targets(generation: "BackupGeneration", databases: Sequence[str] | None, new_name: str | None) -> dict[str, str]:
+def _targets(generation: BackupGeneration, databases: Sequence[str] | None, new_name: str | None) -> dict[str, str]:
     """Map each chosen database of the backup to the path that it will have in the cluster."""
     from iotdb_cluster.apps.backup.archive import number_of
 
@@ -295,7 +293,7 @@ def _targets(generation: "BackupGeneration", databases: Sequence[str] | None, ne
     return {path: stored_path(new_name or path) for path in paths}
 
 
-def _merge(command: "MergeCommand", hold: "Hold", bar: "ProgressBar", *, is_dry_run: bool) -> None:
+def _merge(command: MergeCommand, hold: Hold, bar: ProgressBar, *, is_dry_run: bool) -> None:
     with nullcontext() if is_dry_run else hold.until_finished():
         is_complete = command.run(bar)
     if not is_complete:
@@ -306,7 +304,7 @@ def _merge(command: "MergeCommand", hold: "Hold", bar: "ProgressBar", *, is_dry_
 
 
 def _restore(
-    restorer: "Restorer", paths: Sequence[str], bar: "ProgressBar", *, with_ttl: bool, is_whole_backup: bool
+    restorer: Restorer, paths: Sequence[str], bar: ProgressBar, *, with_ttl: bool, is_whole_backup: bool
 ) -> None:
     for path in paths:
         points = restorer.restore(path, with_ttl=with_ttl)
@@ -317,9 +315,7 @@ def _restore(
         restorer.restore_rules(with_ttl=with_ttl)
 
 
-def _mention_last_copies(
-    archive: "Archive", chosen: "BackupGeneration", paths: Sequence[str], bar: "ProgressBar"
-) -> None:
+def _mention_last_copies(archive: Archive, chosen: BackupGeneration, paths: Sequence[str], bar: ProgressBar) -> None:
     """Tell the user if an earlier generation has the last copy of rows that the chosen generation has lost.
 
     A generation is one run of `backup`.
@@ -336,14 +332,14 @@ def _mention_last_copies(
                 bar.say(copy.advice(archive.place.name))
 
 
-def _span_of(start: str, end: str, time_zone: str | None, precision: Precision) -> "Span":
+def _span_of(start: str, end: str, time_zone: str | None, precision: Precision) -> Span:
     first, last = (time_named(text, zone_of(zone_named(time_zone)), precision) for text in (start, end))
     if first is not None and last is not None and first > last:
         raise CommandRefused(f"--start {start} is later than --end {end}")
     return LEAST_TIME if first is None else first, GREATEST_TIME if last is None else last
 
 
-def _check_expiry(restorer: "Restorer", paths: Sequence[str], *, with_ttl: bool) -> None:
+def _check_expiry(restorer: Restorer, paths: Sequence[str], *, with_ttl: bool) -> None:
     now_ms = time_ns() // 1_000_000
     expiring = [path for path in paths if restorer.would_expire(path, now_ms, with_ttl=with_ttl)]
     if expiring and with_ttl:
@@ -408,7 +404,7 @@ def publish(
             say(f"{path}: {counted(days, 'day')}, {changed:,} changed")
 
 
-def _remove_dropped(publisher: "Publisher") -> None:
+def _remove_dropped(publisher: Publisher) -> None:
     for path in publisher.dropped():
         if publisher.copy.keeps_expired:
             say(f"{path}: kept, although the database was dropped, because this copy keeps expired points")
@@ -426,7 +422,7 @@ def _chosen(named: Sequence[str] | None, known: Sequence[str], where: str) -> li
 
 
 @contextmanager
-def administrator_calls(node: Sequence[str] | None, user: str, password: str) -> "Iterator[ClusterCalls]":
+def administrator_calls(node: Sequence[str] | None, user: str, password: str) -> Iterator[ClusterCalls]:
     from iotdb_cluster.apps.backup.sources import ClusterCalls
     from iotdb_cluster.cli.target import client_nodes, logged_in
     from iotdb_cluster.client.connections.cluster_secrets import tls_for

@@ -40,7 +40,7 @@ class _Login:
     password: str = field(repr=False)
     zone: str
 
-    def session(self, opened: ExitStack, *, is_needed: bool) -> "InternalSession | None":
+    def session(self, opened: ExitStack, *, is_needed: bool) -> InternalSession | None:
         """Log in. If no node responds, return None unless the session `is_needed`."""
         from iotdb_cluster.cli.target import logged_in
 
@@ -56,7 +56,7 @@ class _Login:
             complain("no node answers, so this assumes that no series exists and that times are milliseconds")
             return None
 
-    def unit_session(self, opened: ExitStack) -> "InternalSession":
+    def unit_session(self, opened: ExitStack) -> InternalSession:
         """Create the session for units and privileges. It logs in only for a dry run, or if a file states a unit."""
         from iotdb_cluster.cli.target import client_nodes
         from iotdb_cluster.client.internal_session import InternalSession
@@ -256,7 +256,7 @@ def _exit_if_not_compared() -> Iterator[None]:
         raise typer.Exit(NOT_COMPARED_STATUS) from error
 
 
-def _report_verdict(verdict: "Verdict", bad_rows: Path | None) -> None:
+def _report_verdict(verdict: Verdict, bad_rows: Path | None) -> None:
     from iotdb_cluster.cli.import_report import describe_verdict
 
     print("\n".join(describe_verdict(verdict)))
@@ -277,7 +277,7 @@ def _report_verdict(verdict: "Verdict", bad_rows: Path | None) -> None:
         raise typer.Exit(1)
 
 
-def _report(done: "ImportResult", bad_rows: Path | None) -> None:
+def _report(done: ImportResult, bad_rows: Path | None) -> None:
     print(counted(done.points, "point"))
     if done.unit_note:
         complain(f"note: {done.unit_note}")

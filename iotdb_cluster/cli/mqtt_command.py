@@ -148,8 +148,8 @@ def _check_options(broker_protocol: str, topics: list[str], skipped_topics: list
 
 
 def _subscribe(
-    settings: "BrokerSettings",
-    mapping: "Mapping",
+    settings: BrokerSettings,
+    mapping: Mapping,
     node: NodeOption,
     user: str,
     password: str,

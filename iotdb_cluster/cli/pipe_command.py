@@ -127,8 +127,8 @@ def pipe(
 
 
 def _pipe_options(
-    name: str, database: str, nodes: "list[Address]", target: str, every: str, *, deletes: bool
-) -> "PipeOptions":
+    name: str, database: str, nodes: list[Address], target: str, every: str, *, deletes: bool
+) -> PipeOptions:
     from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
     from iotdb_cluster.types.identity import address_text
     from iotdb_cluster.types.pipes import check_pipe_name
@@ -157,7 +157,7 @@ def _centre_tls(ca_file: str | None, cert_file: str | None, key_file: str | None
 
 
 @contextmanager
-def _saving_in(directory: Path | None, centre: "PipeClient") -> "Iterator[SavedValues | None]":
+def _saving_in(directory: Path | None, centre: PipeClient) -> Iterator[SavedValues | None]:
     """Provide the store in which `--overwrite` saves the receiving cluster's values, or None if there is no directory.
 
     On exit, tell the user what was saved, however the sender has ended.
@@ -189,7 +189,7 @@ def _exit_if_refused() -> Iterator[None]:
         sys.exit(REFUSED_STATUS)
 
 
-def _send(centre: "PipeClient", sender: "PipeSender") -> None:
+def _send(centre: PipeClient, sender: PipeSender) -> None:
     from iotdb_cluster.sql.names import quoted
     from iotdb_cluster.types.pipes import PipeRefused
 
@@ -217,7 +217,7 @@ def _send(centre: "PipeClient", sender: "PipeSender") -> None:
     _tell_outcome(centre, sender)
 
 
-def _tell_outcome(centre: "PipeClient", sender: "PipeSender") -> None:
+def _tell_outcome(centre: PipeClient, sender: PipeSender) -> None:
     """Print how many points the sender has sent. Raises `CommandRefused` if the two clusters may still differ."""
     counts = sender.counts
     kilobytes = centre.pace.link_bytes / KIB
@@ -229,7 +229,7 @@ def _tell_outcome(centre: "PipeClient", sender: "PipeSender") -> None:
         raise CommandRefused(". ".join(shortfalls))
 
 
-def _shortfalls(sender: "PipeSender") -> Iterator[str]:
+def _shortfalls(sender: PipeSender) -> Iterator[str]:
     from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
 
     if sender.pipe.left_out:
@@ -243,7 +243,7 @@ def _shortfalls(sender: "PipeSender") -> Iterator[str]:
         yield f"The centre has kept values or labels of its own. {_OVERWRITE}"
 
 
-def _tell_saved(saved: "SavedValues") -> None:
+def _tell_saved(saved: SavedValues) -> None:
     from iotdb_cluster.apps.pipe.saved_values import LABELS_FILE
 
     if saved.point_count:
@@ -258,7 +258,7 @@ def _on_signals(handler: Callable[..., None] | signal.Handlers) -> None:
         signal.signal(number, handler)
 
 
-def _verify(edge: "PipeClient", centre: "PipeClient", options: "PipeOptions") -> None:
+def _verify(edge: PipeClient, centre: PipeClient, options: PipeOptions) -> None:
     from iotdb_cluster.apps.pipe.verification import Verification
     from iotdb_cluster.cli.progress_bar import ProgressBar
 
@@ -283,7 +283,7 @@ def _verify(edge: "PipeClient", centre: "PipeClient", options: "PipeOptions") ->
     say(_proof_text(verdict, with_surplus=options.carries_deletes))
 
 
-def _remedy_text(mismatches: "set[Mismatch]") -> str:
+def _remedy_text(mismatches: set[Mismatch]) -> str:
     from iotdb_cluster.apps.pipe.verification import Mismatch
 
     remedies = {
@@ -301,7 +301,7 @@ def _remedy_text(mismatches: "set[Mismatch]") -> str:
     return ". ".join(remedy for kind, remedy in remedies.items() if kind in mismatches)
 
 
-def _proof_text(verdict: "Verdict", *, with_surplus: bool) -> str:
+def _proof_text(verdict: Verdict, *, with_surplus: bool) -> str:
     text = f"the centre has all {verdict.points:,} points of the edge"
     if verdict.skipped_points:
         text = f"the centre has the {verdict.points:,} compared {plural(verdict.points, 'point')} of the edge"
@@ -314,7 +314,7 @@ def _proof_text(verdict: "Verdict", *, with_surplus: bool) -> str:
     )
 
 
-def _centre_nodes(texts: list[str]) -> "list[Address]":
+def _centre_nodes(texts: list[str]) -> list[Address]:
     from iotdb_cluster.client.connections.failover import parse_addresses
 
     if any("@" in text for text in texts):

@@ -76,7 +76,7 @@ def rename(
         say("This was a dry run: nothing has changed." if dry_run else f"{old} is now {new}.")
 
 
-def _plan_lines(renaming: "Renaming") -> Iterator[str]:
+def _plan_lines(renaming: Renaming) -> Iterator[str]:
     from iotdb_cluster.apps.rename.retention import ttl_text
     from iotdb_cluster.sql.names import current_path_text
 

@@ -73,7 +73,7 @@ def resolve(
         raise typer.Exit(UNRESOLVED)
 
 
-def _named(disputes: "Sequence[Dispute]", names: Sequence[str]) -> "list[Dispute]":
+def _named(disputes: Sequence[Dispute], names: Sequence[str]) -> list[Dispute]:
     if unknown := sorted(set(names) - {dispute.name for dispute in disputes}):
         raise CommandRefused(
             f"there is no dispute {unknown[0]!r}. It may have ended or changed: run 'iotdb-cluster resolve' again"
@@ -81,7 +81,7 @@ def _named(disputes: "Sequence[Dispute]", names: Sequence[str]) -> "list[Dispute
     return [dispute for dispute in disputes if not names or dispute.name in names]
 
 
-def _take(replicas: "Replicas", disputes: "Sequence[Dispute]", address: str, timeout_s: float) -> None:
+def _take(replicas: Replicas, disputes: Sequence[Dispute], address: str, timeout_s: float) -> None:
     from iotdb_cluster.apps.disputes.resolution import Resolution
     from iotdb_cluster.cli.progress_bar import ProgressBar
 
@@ -99,7 +99,7 @@ def _take(replicas: "Replicas", disputes: "Sequence[Dispute]", address: str, tim
                 say(f"  {replicas.address_of(node)} keeps its former files in 'damaged', in its data directory")
 
 
-def _voter_at(address: str, replicas: "Replicas", dispute: "Dispute") -> int:
+def _voter_at(address: str, replicas: Replicas, dispute: Dispute) -> int:
     """Return the identifier of the node at this meta address.
 
     If a dead node and its successor share the address, the one that responds is chosen.
@@ -113,7 +113,7 @@ def _voter_at(address: str, replicas: "Replicas", dispute: "Dispute") -> int:
     return min(nodes, key=lambda node: node in replicas.silent)
 
 
-def _show(replicas: "Replicas", disputes: "Sequence[Dispute]", series_limit: int, point_limit: int) -> None:
+def _show(replicas: Replicas, disputes: Sequence[Dispute], series_limit: int, point_limit: int) -> None:
     from iotdb_cluster.sql.names import current_path_text
 
     for number, dispute in enumerate(disputes):
@@ -128,7 +128,7 @@ def _show(replicas: "Replicas", disputes: "Sequence[Dispute]", series_limit: int
     say(f"  iotdb-cluster resolve {disputes[0].name if len(disputes) == 1 else 'DISPUTE'} --take HOST:META_PORT")
 
 
-def _show_series(replicas: "Replicas", dispute: "Dispute", series_limit: int, point_limit: int) -> None:
+def _show_series(replicas: Replicas, dispute: Dispute, series_limit: int, point_limit: int) -> None:
     from iotdb_cluster.apps.disputes.differences import DifferenceSearch
     from iotdb_cluster.cli.progress_bar import ProgressBar
 
@@ -143,7 +143,7 @@ def _show_series(replicas: "Replicas", dispute: "Dispute", series_limit: int, po
         say("  the nodes that respond return equal points now")
 
 
-def _lines_of(series: "DifferingSeries", replicas: "Replicas", dispute: "Dispute") -> Iterator[str]:
+def _lines_of(series: DifferingSeries, replicas: Replicas, dispute: Dispute) -> Iterator[str]:
     from iotdb_cluster.sql.names import current_path_text
 
     yield current_path_text(series.path)
@@ -158,7 +158,7 @@ def _lines_of(series: "DifferingSeries", replicas: "Replicas", dispute: "Dispute
         yield "  further points differ: --points N shows more"
 
 
-def _texts_of(point: "DifferingPoint") -> dict[int, str]:
+def _texts_of(point: DifferingPoint) -> dict[int, str]:
     """Format each node's value of a differing point.
 
     If different values look alike, as two kinds of NaN, two types or two long strings can, their bits are shown, too.
@@ -169,5 +169,5 @@ def _texts_of(point: "DifferingPoint") -> dict[int, str]:
     return {node: "no point" if value is None else texts[value] for node, value in point.values.items()}
 
 
-def _time_text(time: int, replicas: "Replicas") -> str:
+def _time_text(time: int, replicas: Replicas) -> str:
     return exact_time_text(time, UTC, replicas.state.precision) or str(time)

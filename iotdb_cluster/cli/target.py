@@ -57,7 +57,7 @@ def logged_in(
     dialect: str | None = "2020",
     transfers: bool = False,
     **more: Any,
-) -> "InternalSession":
+) -> InternalSession:
     """Log in and return the session, or raise `CommandRefused` quickly if no node is serving.
 
     At a terminal, this prints the node's address. Reads with weak consistency work without a quorum, so once the
@@ -95,7 +95,7 @@ def logged_in(
     return session
 
 
-def _session_class(*, transfers: bool) -> "type[InternalSession]":
+def _session_class(*, transfers: bool) -> type[InternalSession]:
     """Import and return the session class.
 
     The import is deferred, because commands without a login do not need numpy and Arrow.
@@ -164,7 +164,7 @@ def meta_node(meta: Sequence[str] | None) -> Address:
     return settings.local_ip, settings.local_meta_port
 
 
-def _this_machine() -> tuple[Settings, list["LocalNode"]]:
+def _this_machine() -> tuple[Settings, list[LocalNode]]:
     """Return the settings of the configured node, and the nodes of the running local cluster.
 
     Without a readable configuration, the settings are the defaults. As a side effect, later connections use the

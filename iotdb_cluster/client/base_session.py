@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import date, datetime, tzinfo
 from functools import partial, wraps
-from typing import TYPE_CHECKING, Any, Self, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Self, cast, overload
 
 import numpy as np
 from numpy.typing import ArrayLike
@@ -70,8 +70,6 @@ A time without a zone is in the session's zone.
 Row = tuple[str, Time, Sequence[str], Sequence[object]]
 """Device, time, measurements, and a value or None for each of them."""
 
-_Method = TypeVar("_Method", bound=Callable[..., Any])
-
 
 @dataclass(frozen=True, slots=True)
 class ServerProperties:
@@ -82,15 +80,15 @@ class ServerProperties:
     timestamp_precision: str
 
 
-def _takes_turn(method: _Method) -> _Method:
+def _takes_turn[Method: Callable[..., Any]](method: Method) -> Method:
     """Make a method enter the session's `Turn`, which in a `Session` detects another thread that is in a call."""
 
     @wraps(method)
-    def guarded(self: "BaseSession", *arguments: Any, **options: Any) -> Any:
+    def guarded(self: BaseSession, *arguments: Any, **options: Any) -> Any:
         with self._turn:
             return method(self, *arguments, **options)
 
-    return cast(_Method, guarded)
+    return cast(Method, guarded)
 
 
 class BaseSession:
@@ -593,7 +591,7 @@ class BaseSession:
         aggregations = tuple(answer.supportedTimeAggregationOperations)
         return ServerProperties(answer.version, aggregations, answer.timestampPrecision)
 
-    def report(self) -> "Report":
+    def report(self) -> Report:
         """Return the state of the node and its cluster, with the databases that the user may see."""
         from iotdb_cluster.types.status.report import Report
 

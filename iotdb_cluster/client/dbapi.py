@@ -110,7 +110,7 @@ class Connection:
             raise InterfaceError("the connection is closed")
         return self._session
 
-    def cursor(self) -> "Cursor":
+    def cursor(self) -> Cursor:
         """Return a new cursor. Several cursors may be open at once, but only in one thread."""
         return Cursor(self, self.session)
 

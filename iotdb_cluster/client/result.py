@@ -309,7 +309,7 @@ class Result:
         """Yield the remaining rows as Arrow tables, one for each page."""
         return map(self._as_arrow, self.pages())
 
-    def to_pandas(self, *, dates: bool = False) -> "DataFrame":
+    def to_pandas(self, *, dates: bool = False) -> DataFrame:
         """Return all remaining rows as a DataFrame that has the times as its index. This needs pandas.
 
         Integer columns with gaps become floats, or `Int64` if a float would round them. `dates` is as for `to_arrow`.
@@ -367,7 +367,7 @@ class Result:
         return table
 
     def _as_arrow(self, page: Page) -> pa.Table:
-        kinds = map(self._arrow_type, self.columns, self.types)
+        kinds = map(self._arrow_type, self.columns, self.types, strict=False)
         arrays = [_arrow(column, kind) for column, kind in zip(page.columns, kinds, strict=True)]
         if self.has_time:
             arrays.insert(0, _arrow(Column(page.times), pa.int64()).cast(self._time))
@@ -466,7 +466,7 @@ def _arrow(column: Column, kind: pa.DataType) -> pa.Array:
         return pa.array(column.values, pa.int64(), mask=mask).cast(kind)
     try:
         return pa.array(column.values, kind, mask=mask, from_pandas=False)
-    except (UnicodeEncodeError, pa.ArrowInvalid):
+    except UnicodeEncodeError, pa.ArrowInvalid:
         texts = [
             text.encode("utf-8", "surrogateescape") if isinstance(text, str) else text for text in column.to_list()
         ]

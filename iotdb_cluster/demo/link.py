@@ -90,7 +90,7 @@ class Link:
             threading.Thread(target=self._take, args=(source, under_way, source is near), daemon=True).start()
             threading.Thread(target=self._deliver, args=(under_way, sink, source), daemon=True).start()
 
-    def _take(self, source: socket.socket, under_way: "queue.SimpleQueue[tuple[float, bytes]]", is_sent: bool) -> None:
+    def _take(self, source: socket.socket, under_way: queue.SimpleQueue[tuple[float, bytes]], is_sent: bool) -> None:
         free_at_s = 0.0
         with suppress(OSError):  # An ended connection is passed on like its last bytes.
             source.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -118,7 +118,7 @@ class Link:
         return part
 
     def _deliver(
-        self, under_way: "queue.SimpleQueue[tuple[float, bytes]]", sink: socket.socket, source: socket.socket
+        self, under_way: queue.SimpleQueue[tuple[float, bytes]], sink: socket.socket, source: socket.socket
     ) -> None:
         with suppress(OSError):  # The other direction has ended the connection.
             while True:

@@ -28,7 +28,7 @@ class StallGuard:
         self._progressed_at_s = self._looked_at_s
 
     @classmethod
-    def of_cluster(cls, awaited: str, cluster: LocalCluster) -> "StallGuard":
+    def of_cluster(cls, awaited: str, cluster: LocalCluster) -> StallGuard:
         return cls(awaited, lambda: _facts_of_cluster(cluster))
 
     def check(self) -> None:

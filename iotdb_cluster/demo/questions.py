@@ -41,7 +41,7 @@ class Question:
     @property
     def is_right(self) -> bool:
         """Tell whether all rows are as expected, except for rounding."""
-        return len(self.answer) == len(self.expected) and all(map(_same, self.answer, self.expected))
+        return len(self.answer) == len(self.expected) and all(map(_same, self.answer, self.expected, strict=True))
 
     @property
     def verdict(self) -> str:

@@ -98,7 +98,7 @@ def _load(edge: Session, sites: Sequence[Site], tablets: slice) -> None:
 
 
 @contextmanager
-def _running(words: Sequence[str], console: Console) -> Iterator["subprocess.Popen[bytes]"]:
+def _running(words: Sequence[str], console: Console) -> Iterator[subprocess.Popen[bytes]]:
     console.print(f"$ iotdb-cluster {shlex.join(words)}", markup=False, soft_wrap=True)
     command = command_for("iotdb_cluster.cli.main", *words)
     with subprocess.Popen(command, stdin=subprocess.DEVNULL) as process:

@@ -60,7 +60,7 @@ class Call:
     """
 
     name: str
-    arguments: tuple["Expression", ...]
+    arguments: tuple[Expression, ...]
     options: tuple[tuple[str, str], ...] = ()
     written: str = ""
 

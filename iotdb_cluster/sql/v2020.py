@@ -36,7 +36,6 @@ _QUOTED = r" `[^`]*+(?:``[^`]*+)*+` "
 _NODE = rf"(?: \*\*?+ | [{WORD}]++ (?!\$\{{) | {STRING} | {_QUOTED} )"
 _NOT_IN_PATH = rf"(?! [{WORD}.\"'`] | (?<=\.)\* )"
 
-# Groups are greedy, not possessive: before Python 3.11.5 a possessive group could end in the middle of a repetition.
 TOKENS = rf"""
       (?P<timestamp> [0-9]++[-/][0-9]++[-/][0-9]++
                      (?: (?:T|\s++) [0-9]+:[0-9]+ (?: :[0-9]+ (?:\.[0-9]+)? )? (?: [+-][0-9]+:[0-9]+ | Z )? )? )

@@ -82,7 +82,7 @@ class Admission:
         self._refusal_count = 0
         self._refused_at_s = -inf
 
-    def issue_ticket(self, has_client_left: Callable[[], bool]) -> "Ticket":
+    def issue_ticket(self, has_client_left: Callable[[], bool]) -> Ticket:
         """Create the `Ticket`, which tracks the memory and the permit of a request, for the connection that the calling
         thread serves.
         """
@@ -91,7 +91,7 @@ class Admission:
         return ticket
 
     @property
-    def ticket(self) -> "Ticket | None":
+    def ticket(self) -> Ticket | None:
         """The ticket of the calling thread, or None if that thread serves no connection.
 
         The node's own work never waits here.

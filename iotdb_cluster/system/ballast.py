@@ -12,7 +12,6 @@ import os
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from threading import RLock
-from typing import TypeVar
 
 from iotdb_cluster.system.free_space import CANNOT_ALLOCATE, NO_SPACE, FreeSpace
 
@@ -34,7 +33,6 @@ So even a large reserve has few files, and each is a small part of it.
 """
 
 _STAT_BLOCK_BYTES = 512
-_T = TypeVar("_T")
 
 
 class Ballast:
@@ -64,9 +62,9 @@ class Ballast:
     def is_needed_for(self, count: int) -> bool:
         return self.beside.free_bytes() < count + SLACK_BYTES
 
-    def with_room(
-        self, action: Callable[[], _T], count: int = 0, before_repeat: Callable[[], None] = lambda: None
-    ) -> _T:
+    def with_room[T](
+        self, action: Callable[[], T], count: int = 0, before_repeat: Callable[[], None] = lambda: None
+    ) -> T:
         """Run an action that writes about `count` bytes, and repeat it while it fails for lack of disk space.
 
         Before each repetition, some of the reserved space (the ballast) is freed, unless a probe of the free space may

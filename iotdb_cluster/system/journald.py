@@ -25,7 +25,7 @@ def is_journal(stream: IO[Any]) -> bool:
         return False
     try:
         status = os.fstat(stream.fileno())
-    except (OSError, ValueError):  # The stream is no file, or is closed.
+    except OSError, ValueError:  # The stream is no file, or is closed.
         return False
     return expected == f"{status.st_dev}:{status.st_ino}"
 

@@ -10,9 +10,7 @@ import stat
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import IO, Any, TypeVar
-
-File = TypeVar("File", bound=IO[Any])
+from typing import IO, Any
 
 _CANNOT_SYNC = (errno.EINVAL, errno.ENOTSUP, errno.EBADF, errno.EACCES)
 """The errors that mean that a directory cannot be synced.
@@ -63,7 +61,7 @@ def _replacement(file: Path, mode: int, *, is_durable: bool) -> Iterator[IO[byte
 
 
 @contextmanager
-def synced(output: File) -> Iterator[File]:
+def synced[File: IO[Any]](output: File) -> Iterator[File]:
     """Sync and close a file that was opened by its path, after it is written. A pipe or a device is only closed."""
     with output:
         yield output

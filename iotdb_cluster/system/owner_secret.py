@@ -31,7 +31,7 @@ def provide_owner_secret(data_directory: Path) -> tuple[str, Path]:
     """
     try:
         return _provide(state_directory() / FILE_NAME)
-    except (OSError, RuntimeError, ValueError):
+    except OSError, RuntimeError, ValueError:
         return _provide(data_directory / FILE_NAME)
 
 

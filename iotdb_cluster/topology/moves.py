@@ -169,7 +169,7 @@ class MoveBook:
         targets = self.targets
         return [targets.get(slot, owner) for slot, owner in enumerate(owners)]
 
-    def plan(self, source: GroupId, target: GroupId, slots: Iterable[Slot]) -> "MoveBook":
+    def plan(self, source: GroupId, target: GroupId, slots: Iterable[Slot]) -> MoveBook:
         """Start a move. Raise `MalformedInput` if it moves nothing, or if one of its slots is in an undecided move."""
         move = Move(self.newest + 1, source, target, tuple(sorted(set(slots))))
         if source == target or not move.slots:
@@ -181,14 +181,14 @@ class MoveBook:
                 raise MalformedInput(f"slot {min(shared)} is in move {record.move.number}, which is not decided")
         return MoveBook((*self.records, MoveRecord(move)), move.number)
 
-    def report_copied(self, number: int) -> "MoveBook":
+    def report_copied(self, number: int) -> MoveBook:
         """Return the book after the report that a move's target has the initial copy, so the source may stop writes."""
         return self._changed(number, lambda record: replace(record, copied=True))
 
-    def decide(self, number: int, decision: Decision) -> "MoveBook":
+    def decide(self, number: int, decision: Decision) -> MoveBook:
         return self._changed(number, lambda record: record if record.decision else replace(record, decision=decision))
 
-    def report_ended(self, number: int, group: GroupId) -> "MoveBook":
+    def report_ended(self, number: int, group: GroupId) -> MoveBook:
         """Return the book after `group` has reported its last step. The move is dropped once both groups have."""
         return self._changed(number, lambda record: replace(record, ended=record.ended | {group}))
 
@@ -201,7 +201,7 @@ class MoveBook:
         record = self.record(number)
         return record is not None and record.decision is not Decision.FLIPPED
 
-    def _changed(self, number: int, change: _Change) -> "MoveBook":
+    def _changed(self, number: int, change: _Change) -> MoveBook:
         record = self.record(number)
         if record is None:
             return self
@@ -238,7 +238,7 @@ class SlotState:
         """True if a move has stopped the writes."""
         return self.is_held and self.step is MoveStep.FENCE
 
-    def after(self, step: MoveStep, move: int) -> "SlotState":
+    def after(self, step: MoveStep, move: int) -> SlotState:
         """Return the slot's state after a step of a move, or `self` if the step has no effect."""
         if (move, RANK[step]) <= self.rank:
             return self
@@ -274,7 +274,7 @@ class GroupSlots:
     """Cache of `lowest_rank`, by the move's number."""
 
     @classmethod
-    def bootstrapped(cls, slots: Iterable[Slot]) -> "GroupSlots":
+    def bootstrapped(cls, slots: Iterable[Slot]) -> GroupSlots:
         """Return the state of a group that owns `slots` from its first entry on."""
         return cls(dict.fromkeys(slots, HELD_SINCE_BOOTSTRAP))
 
@@ -292,7 +292,7 @@ class GroupSlots:
         """The slots that accept reads and writes. Each write to a spread database looks up many of them."""
         return frozenset([slot for slot, state in self.known.items() if state.is_serving])
 
-    def after_adoption(self, adoption: Adoption) -> "GroupSlots":
+    def after_adoption(self, adoption: Adoption) -> GroupSlots:
         """Return the state after an `Adoption` entry.
 
         Only databases that are new to this group count, so a late or repeated entry has no effect.
@@ -334,7 +334,7 @@ class GroupSlots:
         states = map(self.state_of, move.slots)
         return all(state.move == move.number and state.step is MoveStep.INSTALL for state in states)
 
-    def after(self, step: MoveStep, move: int, slots: Iterable[Slot]) -> tuple["GroupSlots", tuple[Slot, ...]]:
+    def after(self, step: MoveStep, move: int, slots: Iterable[Slot]) -> tuple[GroupSlots, tuple[Slot, ...]]:
         """Return the state after a step of a move, and the sorted slots on which the step had an effect."""
         changed: dict[Slot, SlotState] = {}
         known, last, state = self.known, NEVER_HELD, NEVER_HELD.after(step, move)

@@ -66,17 +66,17 @@ class Placement:
     due: frozenset[str] = frozenset()
     round: int = 0
 
-    def with_due(self, database: str) -> "Placement":
+    def with_due(self, database: str) -> Placement:
         return replace(self, due=self.due | {database}, round=self.round + 1)
 
-    def after_ring_change(self) -> "Placement":
+    def after_ring_change(self) -> Placement:
         has_weight = any(sum(sizes.values()) >= WEIGHED_BYTES for sizes in self.sizes.values())
         return self.with_due(ROOT) if self.limits or self.wanted or has_weight else self
 
-    def after_plan(self, number: int, wanted: Mapping[Slot, NodeId]) -> "Placement":
+    def after_plan(self, number: int, wanted: Mapping[Slot, NodeId]) -> Placement:
         return replace(self, wanted=wanted, due=frozenset(), round=number + 1) if number == self.round else self
 
-    def after_flip(self, slots: Iterable[Slot], owner: NodeId) -> "Placement":
+    def after_flip(self, slots: Iterable[Slot], owner: NodeId) -> Placement:
         """Return the placement after `slots` have moved to `owner`.
 
         The slots of buckets that have reached their planned owner are dropped from `wanted`. Ordinary hash slots stay
@@ -85,7 +85,7 @@ class Placement:
         done = {slot for slot in slots if slot >= SLOT_COUNT and self.wanted.get(slot) == owner}
         return replace(self, wanted={slot: header for slot, header in self.wanted.items() if slot not in done})
 
-    def after_sizes(self, table: PartitionTable, sizes: Sizes) -> "Placement":
+    def after_sizes(self, table: PartitionTable, sizes: Sizes) -> Placement:
         """Return the placement with newly reported sizes.
 
         The first report of the buckets of a database replaces the size that it had as a whole. A database's report is
@@ -99,7 +99,7 @@ class Placement:
                 found[database] = {**found[database], **reported}
         return replace(self, sizes=found)
 
-    def without(self, database: str) -> "Placement":
+    def without(self, database: str) -> Placement:
         """Return the placement without the sizes of a dropped database.
 
         The database keeps its slots, which a new one of that name gets.

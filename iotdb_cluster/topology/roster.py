@@ -49,7 +49,7 @@ class Roster:
     tombstones: frozenset[NodeId] = frozenset()
 
     @classmethod
-    def bootstrapped(cls, table: PartitionTable) -> "Roster":
+    def bootstrapped(cls, table: PartitionTable) -> Roster:
         """Return the first roster, in which all nodes of the table are voters and bootstrap their groups."""
         return cls(Membership(table.identifiers), table, tuple(_bootstrapped(table, node) for node in table.nodes))
 
@@ -130,7 +130,7 @@ class Roster:
         return all(identifier not in record.members for record in self.groups if record.header.identifier != identifier)
 
     # ---- entries of the meta log ----
-    def after_adding(self, node: Node) -> "Roster":
+    def after_adding(self, node: Node) -> Roster:
         """Apply an ADD_NODE entry, and return the roster with `node` as a joining node.
 
         The same node again changes nothing. Raises `MetadataRefused` if its identifier is or was in use. The node
@@ -146,7 +146,7 @@ class Roster:
                 roster = roster._after_removing(other.identifier)
         return replace(roster, joining=(*roster.joining, node))
 
-    def after_removing(self, node: Node, *, is_urgent: bool, moving: str | None = None) -> "Roster":
+    def after_removing(self, node: Node, *, is_urgent: bool, moving: str | None = None) -> Roster:
         """Apply a REMOVE_NODE entry, and return the roster in which the node is leaving or gone.
 
         Raises `MetadataRefused` if that is impossible, or `ChangeRunning` if another change must end first.
@@ -169,7 +169,7 @@ class Roster:
             raise ChangeRunning(f"{under_way}: try again when that is done")
         return self._after_removing(identifier)
 
-    def _after_removing(self, identifier: NodeId) -> "Roster":
+    def _after_removing(self, identifier: NodeId) -> Roster:
         if self.is_joining(identifier) and identifier not in self.membership.members:
             return self._without(frozenset({identifier}))
         return replace(self, leaving=self.leaving | {identifier})
@@ -182,7 +182,7 @@ class Roster:
         *,
         is_urgent: bool,
         moving: str | None = None,
-    ) -> "Roster":
+    ) -> Roster:
         """Apply a TAKEOVER entry: the replaced nodes begin to leave, and the joining `successor` is put on the ring.
 
         The successor is still a learner of the meta group. Its own data group starts with the nodes that stay.
@@ -208,7 +208,7 @@ class Roster:
 
     def after_replicas(
         self, count: int, index: LogIndex, *, moving: str | None = None, may_relieve: bool = False
-    ) -> "Roster":
+    ) -> Roster:
         """Apply a REPLICAS entry, and return the roster with `count` replicas per group.
 
         The same number again changes nothing. Raises `MetadataRefused` for an impossible number, or `ChangeRunning` if
@@ -233,7 +233,7 @@ class Roster:
             raise ChangeRunning(f"{under_way}: try again when that is done")
         return replace(self, table=replace(self.table, replica_num=count, meta_index=index))
 
-    def after_membership(self, membership: Membership, index: LogIndex) -> "Roster":
+    def after_membership(self, membership: Membership, index: LogIndex) -> Roster:
         """Return the roster after a change of the meta group's members.
 
         A joining node that is now a voter gets its place on the ring and its group. A node that is no longer a member
@@ -249,7 +249,7 @@ class Roster:
         gone = before - membership.members
         return roster._without(gone, index) if gone else roster
 
-    def _with_ring_place(self, node: Node, index: LogIndex, without: frozenset[NodeId] = frozenset()) -> "Roster":
+    def _with_ring_place(self, node: Node, index: LogIndex, without: frozenset[NodeId] = frozenset()) -> Roster:
         """Put a joining node on the ring. The first members of its new group skip the nodes in `without`."""
         table = self.table.with_node(node).at(index)
         joining = tuple(other for other in self.joining if other != node)
@@ -257,7 +257,7 @@ class Roster:
         groups = sorted((*self.groups, new_group), key=lambda record: record.header.identifier)
         return replace(self, table=table, joining=joining, groups=tuple(groups))
 
-    def _without(self, gone: frozenset[NodeId], index: LogIndex | None = None) -> "Roster":
+    def _without(self, gone: frozenset[NodeId], index: LogIndex | None = None) -> Roster:
         table = self.table
         for identifier in sorted(gone & table.identifiers):
             if not table.slots_of(identifier):
@@ -273,7 +273,7 @@ class Roster:
             tombstones=self.tombstones | gone,
         )
 
-    def after_report(self, header: NodeId, index: LogIndex, members: frozenset[NodeId]) -> "Roster":
+    def after_report(self, header: NodeId, index: LogIndex, members: frozenset[NodeId]) -> Roster:
         """Apply a GROUP_MEMBERS entry, which reports that a group has committed these voters at `index` of its log.
 
         A late report changes nothing.

@@ -55,7 +55,7 @@ class PartitionTable:
     @classmethod
     def initial(
         cls, nodes: Iterable[Node], *, replica_num: int, slot_count: int = SLOT_COUNT, meta_index: LogIndex = 0
-    ) -> "PartitionTable":
+    ) -> PartitionTable:
         """Create the first table, which gives the nodes consecutive slots in ring order, in nearly equal numbers.
 
         The numbers differ by at most one.
@@ -131,7 +131,7 @@ class PartitionTable:
         slot = self.slot_map.slot_of(database, device)
         return Region(GroupId(self.owners[slot]), (slot,))
 
-    def with_spread(self, database: str, headers: Sequence[NodeId]) -> "PartitionTable":
+    def with_spread(self, database: str, headers: Sequence[NodeId]) -> PartitionTable:
         """Return the table with new slots for a sharded database's buckets, divided equally among `headers`."""
         owners = tuple(headers[bucket * len(headers) // BUCKETS] for bucket in range(BUCKETS))
         return replace(self, owners=self.owners + owners, slot_map=SlotMap((*self.slot_map.spread, database)))
@@ -143,18 +143,18 @@ class PartitionTable:
         """
         return self._groups[header]
 
-    def at(self, meta_index: LogIndex) -> "PartitionTable":
+    def at(self, meta_index: LogIndex) -> PartitionTable:
         """Return a copy of the table that is marked as made by the meta log entry `meta_index`."""
         return replace(self, meta_index=meta_index)
 
-    def with_node(self, node: Node) -> "PartitionTable":
+    def with_node(self, node: Node) -> PartitionTable:
         return replace(self, nodes=ring_order((*self.nodes, node)))
 
-    def without_node(self, identifier: NodeId) -> "PartitionTable":
+    def without_node(self, identifier: NodeId) -> PartitionTable:
         """Remove a node. Raise `MalformedInput` if it owns slots."""
         return replace(self, nodes=tuple(node for node in self.nodes if node.identifier != identifier))
 
-    def with_owner(self, slots: Iterable[Slot], header: NodeId) -> "PartitionTable":
+    def with_owner(self, slots: Iterable[Slot], header: NodeId) -> PartitionTable:
         """Return the table with `slots` owned by the group of `header`.
 
         The previous owners of ordinary hash slots are kept in `previous`, for the interface of IoTDB 0.10.

@@ -19,10 +19,10 @@ class Backlog(NamedTuple):
     taken: tuple[MarkedSpan, ...] = ()
     waiting: tuple[MarkedSpan, ...] = ()
 
-    def with_changes(self, spans: Iterable[MarkedSpan]) -> "Backlog":
+    def with_changes(self, spans: Iterable[MarkedSpan]) -> Backlog:
         return self._replace(waiting=joined([*self.waiting, *spans]))
 
-    def with_taken(self, spans: Iterable[MarkedSpan]) -> "Backlog":
+    def with_taken(self, spans: Iterable[MarkedSpan]) -> Backlog:
         """Return the backlog with more time ranges in `taken`, the part that is being processed.
 
         Unlike new changes, these ranges do not go through `waiting`. A pipe uses this for ranges that it must send or
@@ -30,16 +30,16 @@ class Backlog(NamedTuple):
         """
         return self._replace(taken=joined([*self.taken, *spans]))
 
-    def blurred(self) -> "Backlog":
+    def blurred(self) -> Backlog:
         return Backlog(
             self.round, joined(map(MarkedSpan.blurred, self.taken)), joined(map(MarkedSpan.blurred, self.waiting))
         )
 
-    def without(self, done: Iterable[MarkedSpan]) -> "Backlog":
+    def without(self, done: Iterable[MarkedSpan]) -> Backlog:
         """Return the backlog with the `done` ranges removed from `taken`, for a worker that proceeds in any order."""
         return self._replace(taken=joined(subtracted(self.taken, done)))
 
-    def after_step(self, until: int, *, takes: bool) -> "Backlog":
+    def after_step(self, until: int, *, takes: bool) -> Backlog:
         """Return the backlog of the next round, in which the times before `until` are removed from `taken`.
 
         With `takes`, the time ranges in `waiting` move to `taken`, so the worker processes them next.

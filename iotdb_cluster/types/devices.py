@@ -171,7 +171,7 @@ class DeviceScan:
     Between nodes, this needs `Feature.SPARSE_PAGES`.
     """
 
-    def of_devices(self, positions: Sequence[int]) -> "DeviceScan":
+    def of_devices(self, positions: Sequence[int]) -> DeviceScan:
         """Return the same scan for only the devices at these ascending positions in `devices`.
 
         With `resume`, the first position must be 0.

@@ -70,7 +70,7 @@ class Verdict:
     outvoted: tuple[MarkedSpan, ...] = ()
     """The time ranges in which a majority contradicts this replica, so that nobody may copy them from it."""
 
-    def after(self, comparisons: Mapping[NodeId, Comparison], peers: Sequence[NodeId]) -> "Verdict":
+    def after(self, comparisons: Mapping[NodeId, Comparison], peers: Sequence[NodeId]) -> Verdict:
         """Return the verdict after comparisons with some of the other voters.
 
         `peers` are all other voters. The earlier differences with the peers that were not compared stay.

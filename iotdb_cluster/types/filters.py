@@ -52,19 +52,19 @@ class Compare:
 
 @dataclass(frozen=True, slots=True)
 class And:
-    left: "Filter"
-    right: "Filter"
+    left: Filter
+    right: Filter
 
 
 @dataclass(frozen=True, slots=True)
 class Or:
-    left: "Filter"
-    right: "Filter"
+    left: Filter
+    right: Filter
 
 
 @dataclass(frozen=True, slots=True)
 class Not:
-    inner: "Filter"
+    inner: Filter
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,7 @@ In the current dialect, columns under a wildcard come in this order, so that SLI
 """
 
 from collections.abc import Collection, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from iotdb_cluster.types.helpers.name_caches import cache_of_names
 from iotdb_cluster.types.paths import split_series
@@ -12,8 +12,6 @@ from iotdb_cluster.types.paths import split_series
 _LEAST_SIZE = 16
 _NAMES_KEPT = 1 << 16
 _UINT32 = 0xFFFF_FFFF
-
-Hashes = TypeVar("Hashes", bound=Any)
 
 
 @cache_of_names(_NAMES_KEPT)
@@ -24,7 +22,7 @@ def _hash(name: str) -> int:
     return value
 
 
-def bucket_of_hash(value: Hashes, size: int) -> Hashes:
+def bucket_of_hash[Hashes: Any](value: Hashes, size: int) -> Hashes:
     """Return the bucket of a hash in a Java hash table with `size` buckets. For an array of hashes, return an array."""
     bucket: Hashes = (value ^ (value >> 16)) & (size - 1)
     return bucket

@@ -53,7 +53,7 @@ class CommittedHistory:
     history: History
     commit_index: LogIndex
 
-    def contradicts(self, other: "CommittedHistory") -> bool:
+    def contradicts(self, other: CommittedHistory) -> bool:
         return contradict(self.history, other.history, min(self.commit_index, other.commit_index))
 
     def proves(self, history: History, index: LogIndex) -> bool:

@@ -66,7 +66,7 @@ class Membership:
         return b"".join(parts)
 
     @classmethod
-    def decode(cls, data: bytes, offset: int = 0) -> tuple["Membership", int]:
+    def decode(cls, data: bytes, offset: int = 0) -> tuple[Membership, int]:
         """Decode the membership at `offset`, and return it with the offset after it."""
         halves: list[frozenset[NodeId]] = []
         for _ in range(3):

@@ -36,7 +36,7 @@ class Pattern:
 
     @staticmethod
     @lru_cache(1024)
-    def parse(path: str) -> "Pattern":
+    def parse(path: str) -> Pattern:
         """Parse a pattern whose only wildcard is `*`, and which also matches all paths below a match.
 
         Raises `PathIllegal` if it can match nothing, or has another wildcard.
@@ -44,7 +44,7 @@ class Pattern:
         return Pattern(path, check_pattern(path))
 
     @staticmethod
-    def of_statement(path: str, *, matches_below: bool = False) -> "Pattern":
+    def of_statement(path: str, *, matches_below: bool = False) -> Pattern:
         """Parse a stored path with any wildcards. Raises `PathIllegal` if it can match nothing."""
         nodes = nodes_of(path)
         if WILDCARD not in path:
@@ -96,14 +96,14 @@ class Pattern:
             return None
         return self.nodes[levels] if len(self.nodes) == levels + 1 else WILDCARD
 
-    def start(self) -> "Places":
+    def start(self) -> Places:
         """Return the initial matching state, for a walk through the tree of paths from its root."""
         nodes = (*self.nodes, ANY_NODES) if self.matches_below else self.nodes
         return Places(nodes, len(self.nodes), frozenset({0}))
 
 
 @lru_cache(1024)
-def _places_at(pattern: Pattern, nodes: tuple[str, ...]) -> "Places":
+def _places_at(pattern: Pattern, nodes: tuple[str, ...]) -> Places:
     """Return the matching state after these nodes.
 
     It is cached, because consecutive paths mostly have the same parents.
@@ -123,14 +123,14 @@ class Places(NamedTuple):
     counts: frozenset[int]
     """Each number of the pattern's nodes that the path may have consumed. Empty if nothing at or below it matches."""
 
-    def after(self, node: str) -> "Places":
+    def after(self, node: str) -> Places:
         """Return the matching state at a child node."""
         nodes = self.nodes
         counts = {at + 1 for at in self.counts if at < len(nodes) and _agree(nodes[at], node)}
         counts.update([at for at in self.counts if at and nodes[at - 1] == ANY_NODES])
         return Places(nodes, self.needed, frozenset(counts))
 
-    def after_each(self, parent: str, children: Sequence[str]) -> "list[Places]":
+    def after_each(self, parent: str, children: Sequence[str]) -> list[Places]:
         """Return the matching state at the path of each child.
 
         The states are all equal, unless the pattern tells the names apart.
@@ -147,7 +147,7 @@ class Places(NamedTuple):
         matching_kinds = {kind for kind, state in states.items() if state.is_match}
         return list(compress(names, map(matching_kinds.__contains__, kinds)))
 
-    def _states_by_kind(self, names: Collection[str]) -> "tuple[list[_Kind], dict[_Kind, Places]]":
+    def _states_by_kind(self, names: Collection[str]) -> tuple[list[_Kind], dict[_Kind, Places]]:
         """Return the kind of each name, and the result of `after` for each kind."""
         agreements = [_agreements(node, names) for node in self.telling_nodes]
         kinds: list[_Kind] = list(zip(*agreements, strict=True)) if agreements else [()] * len(names)

@@ -18,10 +18,10 @@ class Checksum:
     points: int = 0
     total: int = 0
 
-    def __add__(self, other: "Checksum") -> "Checksum":
+    def __add__(self, other: Checksum) -> Checksum:
         return Checksum(self.points + other.points, (self.total + other.total) % _MODULUS)
 
-    def __sub__(self, other: "Checksum") -> "Checksum":
+    def __sub__(self, other: Checksum) -> Checksum:
         return Checksum(self.points - other.points, (self.total - other.total) % _MODULUS)
 
 

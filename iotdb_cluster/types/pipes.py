@@ -71,7 +71,7 @@ class RangeDigest(NamedTuple):
     def key(self) -> SeriesKey:
         return self.device, self.name
 
-    def with_more(self, other: "RangeDigest") -> "RangeDigest":
+    def with_more(self, other: RangeDigest) -> RangeDigest:
         """Combine this digest with that of additional points.
 
         Checksums add up, so it does not matter how the points were divided.

@@ -86,13 +86,13 @@ class Replacements:
 
     def after_arrival(
         self, successor: NodeId, replaced: frozenset[NodeId], *, takes_over: bool, is_ordered: bool = False
-    ) -> "Replacements":
+    ) -> Replacements:
         """Return the records after a new node has joined in the place of the `replaced` members."""
         added = (Succession(successor, tuple(sorted(replaced)), is_ordered),) if takes_over else ()
         successors = {**self.successors, **dict.fromkeys(replaced, successor)}
         return replace(self, successors=successors, successions=self.successions + added)
 
-    def limited_to(self, present: frozenset[NodeId], leaving: frozenset[NodeId]) -> "Replacements":
+    def limited_to(self, present: frozenset[NodeId], leaving: frozenset[NodeId]) -> Replacements:
         """Return the records without the replacements that have ended, given the nodes of the roster.
 
         A replacement ends when its last predecessor is gone, or when its successor leaves.
@@ -130,7 +130,7 @@ class Replacements:
 
     def after_step(
         self, begun: Iterable[AutomaticReplacement], confirmed: tuple[AutomaticReplacement, ...]
-    ) -> "Replacements":
+    ) -> Replacements:
         """Return the records after a REPLACEMENT entry. Raises `ConfirmationMissing`."""
         after = replace(self, unconfirmed=tuple(one for one in self.unconfirmed if one not in confirmed))
         for new in begun:

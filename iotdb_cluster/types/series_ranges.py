@@ -41,18 +41,18 @@ class SeriesRanges:
     def overlaps(self, times: MarkedSpan) -> bool:
         return any(within(spans, times) for spans in self.spans.values())
 
-    def with_ranges(self, ranges: Iterable[tuple[SeriesKey, MarkedSpan]]) -> "SeriesRanges":
+    def with_ranges(self, ranges: Iterable[tuple[SeriesKey, MarkedSpan]]) -> SeriesRanges:
         added: dict[SeriesKey, list[MarkedSpan]] = {}
         for key, span in ranges:
             if not lies_in(span, self.of(key)):
                 added.setdefault(key, list(self.spans.get(key, ()))).append(span)
         return _bounded({**self.spans, **{key: joined(spans) for key, spans in added.items()}})
 
-    def without_times(self, times: Collection[MarkedSpan]) -> "SeriesRanges":
+    def without_times(self, times: Collection[MarkedSpan]) -> SeriesRanges:
         left = {key: joined(subtracted(spans, times)) for key, spans in self.spans.items()}
         return _bounded({key: spans for key, spans in left.items() if spans})
 
-    def without_series(self, keys: Collection[SeriesKey]) -> "SeriesRanges":
+    def without_series(self, keys: Collection[SeriesKey]) -> SeriesRanges:
         return SeriesRanges({key: spans for key, spans in self.spans.items() if key not in keys})
 
 

@@ -24,21 +24,25 @@ class SpanList:
     """The first and the last time of each range, as 64-bit integers in this machine's byte order."""
 
     @classmethod
-    def of(cls, spans: Iterable[tuple[int, int]]) -> "SpanList":
+    def of(cls, spans: Iterable[tuple[int, int]]) -> SpanList:
         return cls(array("q", chain.from_iterable(spans)).tobytes())
 
     @classmethod
-    def of_bounds(cls, bounds: Sequence[int]) -> "SpanList":
+    def of_bounds(cls, bounds: Sequence[int]) -> SpanList:
         """Pack the first and last times of ranges from an untrusted source. Raise `ValueError` if they are invalid."""
         firsts, lasts = bounds[::2], bounds[1::2]
-        if len(bounds) % 2 or any(map(gt, firsts, lasts)) or any(map(ge, lasts, firsts[1:])):
+        if (
+            len(bounds) % 2
+            or any(map(gt, firsts, lasts, strict=False))
+            or any(map(ge, lasts, firsts[1:], strict=False))
+        ):
             raise ValueError("the time ranges of a deletion must ascend, and must not overlap")
         if bounds and (bounds[0] < LEAST_TIME or bounds[-1] > GREATEST_TIME):
             raise ValueError("a time range of a deletion exceeds 64 bits")
         return cls(array("q", bounds).tobytes())
 
     @classmethod
-    def of_steps(cls, steps: Iterable[int]) -> "SpanList":
+    def of_steps(cls, steps: Iterable[int]) -> SpanList:
         """Decode the result of `steps`. Raise `ValueError` unless the numbers describe a valid list."""
         return cls.of_bounds(list(accumulate(steps)))
 
@@ -62,7 +66,7 @@ class SpanList:
         low, high = self._places(first, last)
         return low < high
 
-    def within(self, first: int, last: int) -> "SpanList":
+    def within(self, first: int, last: int) -> SpanList:
         """Return the parts of the ranges that lie from `first` to `last`."""
         low, high = self._places(first, last)
         if low >= high:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from enum import Enum
 from itertools import accumulate, pairwise
 from operator import attrgetter
-from typing import Generic, NamedTuple, Protocol, Self, TypeVar
+from typing import NamedTuple, Protocol, Self
 
 from iotdb_cluster.types.listed_deletes import listed_pattern, listed_series, listed_text
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, path_above
@@ -86,12 +86,6 @@ class _SpanTuple(SpanLike, Protocol):
     def _replace(self, *, last: int) -> Self: ...
 
 
-T = TypeVar("T")
-Joinable = TypeVar("Joinable", bound=_SpanTuple)
-Own = TypeVar("Own", bound=SpanLike)
-Other = TypeVar("Other", bound=SpanLike)
-
-
 def overlaps(one: SpanLike, other: SpanLike) -> bool:
     return one.first <= other.last and other.first <= one.last
 
@@ -101,7 +95,7 @@ def lies_in(span: SpanLike, others: Iterable[SpanLike]) -> bool:
     return any(other.first <= span.first and span.last <= other.last for other in others)
 
 
-def joined_if_near(
+def joined_if_near[Joinable: _SpanTuple](
     spans: Iterable[Joinable], *, key: Callable[[Joinable], object] = lambda span: None, distance: int = 1
 ) -> list[Joinable]:
     """Join each span to the one before, if it has the same key and begins at most `distance` after its last time.
@@ -117,7 +111,7 @@ def joined_if_near(
     return kept
 
 
-def overlapping_sets(
+def overlapping_sets[T](
     items: Iterable[T], times_of: Callable[[T], tuple[int, int]]
 ) -> Iterator[tuple[int, int, list[T]]]:
     """Group items whose time ranges overlap, directly or through other items.
@@ -142,7 +136,7 @@ def overlapping_sets(
 
 
 @dataclass(frozen=True, slots=True)
-class Pair(Generic[Own, Other]):
+class Pair[Own: SpanLike, Other: SpanLike]:
     """The periods (sets of data files with overlapping times) of two replicas in one time range.
 
     No period crosses a border of the range. One replica may have no period in it.
@@ -154,7 +148,7 @@ class Pair(Generic[Own, Other]):
     other: tuple[Other, ...]
 
 
-def pair_up(own: Sequence[Own], other: Sequence[Other]) -> Iterator[Pair[Own, Other]]:
+def pair_up[Own: SpanLike, Other: SpanLike](own: Sequence[Own], other: Sequence[Other]) -> Iterator[Pair[Own, Other]]:
     """Yield the shortest time ranges that two replicas can compare, oldest first, each with the periods of both.
 
     A period is a set of data files with overlapping times, and none crosses a border of a range. No job writes a file
@@ -168,7 +162,7 @@ def pair_up(own: Sequence[Own], other: Sequence[Other]) -> Iterator[Pair[Own, Ot
         yield Pair(first, last, ours, theirs)
 
 
-def overlapping(ranges: Sequence[Own], others: Sequence[SpanLike]) -> list[Own]:
+def overlapping[Own: SpanLike](ranges: Sequence[Own], others: Sequence[SpanLike]) -> list[Own]:
     """Return the `ranges` that overlap one of `others`. The `ranges` must not overlap each other."""
     return [each for pair in pair_up(ranges, others) if pair.other for each in pair.own]
 
@@ -211,7 +205,7 @@ class MarkedSpan(NamedTuple):
     deleted: str = ""
 
     @classmethod
-    def of(cls, kind: SpanKind, pattern: str, first: int = LEAST_TIME, last: int = GREATEST_TIME) -> "MarkedSpan":
+    def of(cls, kind: SpanKind, pattern: str, first: int = LEAST_TIME, last: int = GREATEST_TIME) -> MarkedSpan:
         return cls(first, last, kind.value + pattern)
 
     @property
@@ -232,12 +226,12 @@ class MarkedSpan(NamedTuple):
         """True for a delete whose series and times are known exactly."""
         return self.kind in (SpanKind.EXACT_DELETE, SpanKind.LISTED_DELETE)
 
-    def listed_in(self, series: str, first: int, last: int) -> list["MarkedSpan"]:
+    def listed_in(self, series: str, first: int, last: int) -> list[MarkedSpan]:
         """Return the time ranges from `first` to `last` that a listed delete names for a series."""
         spans = listed_series(self.deleted).get(series)
         return [] if spans is None else [MarkedSpan(*span) for span in spans.within(first, last)]
 
-    def blurred(self) -> "MarkedSpan":
+    def blurred(self) -> MarkedSpan:
         """Turn an exact or listed delete into an approximate one (`SOME_DELETES`). Any other span stays as it is.
 
         Approximate deletes may be joined with others.

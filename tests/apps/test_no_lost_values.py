@@ -98,7 +98,7 @@ def test_every_value_of_a_successful_call_is_stored(doors, memory, seed):
             try:
                 WAYS[way](replace(doors, session=session), device, as_rows(call, has_digits=has_digits))
                 is_refused = False
-            except (ClusterError, Error):
+            except ClusterError, Error:
                 is_refused, refusals = True, refusals + 1
             points = {time - T: value for time, value in points_of(doors, device)}
             case = way, call, stored, points

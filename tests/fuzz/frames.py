@@ -117,7 +117,7 @@ def read(frame: bytes, codec: Codec, service: str) -> str:
     """Read a frame as its receiver does; what became of it."""
     try:
         call = codec.decode_call(frame, service)
-    except (MalformedInput, Unsupported):
+    except MalformedInput, Unsupported:
         return _read_reply(frame, codec, service)
     _check_end(frame, codec)
     for argument in call.args:

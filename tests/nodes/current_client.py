@@ -128,7 +128,7 @@ def packed(data_type: DataType, value: Any) -> bytes:
     return struct.pack(">i", len(value)) + value if data_type is TEXT else struct.pack(f">{CODES[data_type]}", value)
 
 
-def rows_of(block: bytes, reader_class: "type[BlockReader] | None" = None) -> list[list[Any]]:
+def rows_of(block: bytes, reader_class: type[BlockReader] | None = None) -> list[list[Any]]:
     """The rows of a TsBlock, time first, read as the official clients do."""
     reader = (reader_class or BlockReader)(block)
     types = list(reader.take(reader.number()))

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from unittest.mock import patch
 
 import thriftpy2
@@ -40,8 +40,6 @@ from iotdb_cluster.types.status.report import GroupReport, Report
 from tests.nodes.first_elections import early_first_elections
 from tests.ports import unused_ports
 from tests.state_home import use_temporary_state_home
-
-T = TypeVar("T")
 
 IP = "127.0.0.1"
 TIMEOUT_S = 60.0
@@ -74,7 +72,7 @@ PROTOCOLS: dict[str, tuple[Any, Any]] = {
 """What thriftpy2 itself can speak over frames; the last is the binary protocol in its compiled form."""
 
 
-def wait_for(condition: Callable[[], T], what: str, timeout_s: float = TIMEOUT_S) -> T:
+def wait_for[T](condition: Callable[[], T], what: str, timeout_s: float = TIMEOUT_S) -> T:
     """Look again and again until `condition()` gives something true, and return that; fails with `what`."""
     ends_at = time.monotonic() + timeout_s
     pause = threading.Event()
@@ -107,7 +105,7 @@ class RunningNode:
         self._thread = threading.Thread()
         self._table: TableLayout | None = None
 
-    def start(self, *, joins: bool = False) -> "RunningNode":
+    def start(self, *, joins: bool = False) -> RunningNode:
         """Let it run; raises what its start is refused with. With `joins`, it joins the cluster of its seed nodes."""
         use_temporary_state_home()
         with patch("iotdb_cluster.server.node.process.node_codec", shared_codec):

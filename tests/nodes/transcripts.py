@@ -61,7 +61,7 @@ def converted(args: dict[str, Any]) -> dict[str, Any]:
         made["timestamps"] = struct.pack(f">{len(args['timestamps'])}q", *args["timestamps"])
         if "columns" in made:
             columns = made.pop("columns")
-            made["values"] = b"".join(map(_packed, types, columns))
+            made["values"] = b"".join(map(_packed, types, columns, strict=False))
         else:
             made["values"] = bytes.fromhex(made["values"])
     return {

@@ -63,7 +63,7 @@ def control_groups(name: str) -> Iterator[list[Path]]:
 
 
 @contextmanager
-def network_of(base: Path, directory: Path, numbers: list[int]) -> Iterator[list["Container"]]:
+def network_of(base: Path, directory: Path, numbers: list[int]) -> Iterator[list[Container]]:
     """Booted copies of the system in `base`, with the addresses 10.0.0.NUMBER."""
     with ExitStack() as stack:
         switch = stack.enter_context(namespace(f"{NAME}-switch"))

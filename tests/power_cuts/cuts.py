@@ -7,13 +7,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import PurePath
 from random import Random
-from typing import TypeVar
 
 from tests.power_cuts.disk import Loss
 from tests.power_cuts.operations import Create, Link, MakeDirectory, Operation, Remove, Rename, Resize, Sync, Write
 from tests.power_cuts.work import Recording
-
-T = TypeVar("T")
 
 TEARS = (Loss.ZEROS, Loss.GARBAGE, Loss.TAIL, Loss.RANDOM)
 
@@ -93,7 +90,7 @@ def _writes_to_log(operation: Operation) -> bool:
     return isinstance(operation, Write) and operation.path.suffix == ".log"
 
 
-def _in_turn(items: Sequence[T], random: Random) -> Iterator[T]:
+def _in_turn[T](items: Sequence[T], random: Random) -> Iterator[T]:
     """All items again and again, each time in another order."""
     while True:
         yield from random.sample(items, len(items))

@@ -53,7 +53,7 @@ def files_before(data_directory, time):
         try:
             catalog = [directory / "manifest", *directory.glob("files-*")]
             manifest = load_manifest(MemoryDisk({f"g/{path.name}": path.read_bytes() for path in catalog}), "g")
-        except (Corruption, FileNotFoundError):
+        except Corruption, FileNotFoundError:
             return {}
         files |= {directory / file.directory_path: file for file in manifest.files if file.min_time < time}
     return files

@@ -228,7 +228,7 @@ class Cluster:
                 raise Refused(f"{statement}: only a guarded session gets {error}") from None
             return rows
         for own, other in zip_longest(guarded, rows, fillvalue=()):
-            if len(own) != len(other) or not all(map(_is_same, own, other)):
+            if len(own) != len(other) or not all(map(_is_same, own, other, strict=True)):
                 raise Refused(f"{statement}: a guarded session gets the row {own}, but others get {other}")
         return rows
 

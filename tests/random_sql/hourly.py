@@ -123,5 +123,5 @@ def _compare(query: str, expected: list[tuple[Any, ...]], found: list[tuple[Any,
     if len(expected) != len(found):
         raise Wrong(f"{query}\nexpected {len(expected)} rows, found {len(found)}")
     for one, other in zip(expected, found, strict=True):
-        if len(one) != len(other) or not all(map(agree, one, other)):
+        if len(one) != len(other) or not all(map(agree, one, other, strict=True)):
             raise Wrong(f"{query}\nwithout statistics {one}\nwith statistics    {other}")

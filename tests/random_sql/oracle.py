@@ -425,7 +425,7 @@ def _constant(text: str, data_type: str) -> Value:
             case "FLOAT":
                 return as_float32(float(text))
         return float(text)
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         raise Mistake(f"{text} is no {data_type}") from None
 
 

@@ -128,7 +128,7 @@ class Query:
             return bool(abs(one - other) <= (1 if isinstance(other, int) else error))
 
         pairs = zip(expected, found, strict=False)
-        return len(expected) == len(found) and all(all(map(same, *pair, is_exact)) for pair in pairs)
+        return len(expected) == len(found) and all(all(map(same, *pair, is_exact, strict=False)) for pair in pairs)
 
     def _scale(self, database: Database) -> float:
         paths = [f"{device}.{each}" for device in self.devices for _, term in self.items for each in term.names]

@@ -18,7 +18,7 @@ class Compare:
 
 @dataclass(frozen=True)
 class Not:
-    term: "Condition"
+    term: Condition
 
     def __str__(self) -> str:
         return f"not({self.term})"
@@ -26,8 +26,8 @@ class Not:
 
 @dataclass(frozen=True)
 class Both:
-    left: "Condition"
-    right: "Condition"
+    left: Condition
+    right: Condition
 
     def __str__(self) -> str:
         return f"({self.left}) and ({self.right})"
@@ -35,8 +35,8 @@ class Both:
 
 @dataclass(frozen=True)
 class Either:
-    left: "Condition"
-    right: "Condition"
+    left: Condition
+    right: Condition
 
     def __str__(self) -> str:
         return f"({self.left}) or ({self.right})"

@@ -303,7 +303,7 @@ def _agrees(expected: Answer, found: Found) -> bool:
 
 def _same(expected: Any, found: Any) -> bool:
     if isinstance(expected, (list, tuple)):
-        return len(expected) == len(found) and all(map(_same, expected, found))
+        return len(expected) == len(found) and all(map(_same, expected, found, strict=True))
     if isinstance(expected, Near):
         if found is None or math.isnan(expected.value) or math.isnan(found):
             return found is not None and math.isnan(expected.value) and math.isnan(found)

@@ -64,7 +64,7 @@ class WeightedQuery:
             1e-12 * scale * (1 if call.function.endswith(("avg", "increase")) else call.hold) for call in self.calls
         ]
         pairs = zip(expected, found, strict=False)
-        if len(expected) != len(found) or not all(all(map(agree, *pair, [*errors, 0])) for pair in pairs):
+        if len(expected) != len(found) or not all(all(map(agree, *pair, [*errors, 0], strict=False)) for pair in pairs):
             raise Wrong(f"expected {str(expected)[:1500]}\nfound    {str(found)[:1500]}")
 
     @property

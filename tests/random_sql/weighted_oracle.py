@@ -19,10 +19,10 @@ class Stretch(NamedTuple):
     last: int
 
     @classmethod
-    def half_open(cls, start: int, end: int) -> "Stretch":
+    def half_open(cls, start: int, end: int) -> Stretch:
         return cls(start, end, start, end - 1)
 
-    def within(self, other: "Stretch") -> "Stretch":
+    def within(self, other: Stretch) -> Stretch:
         start, first = max(self.start, other.start), max(self.first, other.first)
         return Stretch(start, min(self.end, other.end), first, min(self.last, other.last))
 

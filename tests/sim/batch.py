@@ -9,7 +9,6 @@ from functools import partial
 from itertools import count, islice
 from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
-from typing import TypeVar
 
 from iotdb_cluster.sql.parser.statements import parse
 from iotdb_cluster.sql.rules import V2020
@@ -17,8 +16,6 @@ from tests.sim.cluster.play import play, world_of
 from tests.sim.cluster.world import Result
 from tests.sim.group.run import GroupRun, Outcome
 from tests.sim.kept_seeds import CLUSTER_SEEDS, GROUP_SEEDS
-
-T = TypeVar("T")
 
 GROUP_BATCH = 25
 """Group seeds that a process takes at once: each is over in milliseconds."""
@@ -147,7 +144,7 @@ def run_all(jobs: Iterator[Job], processes: int) -> Totals:
     return totals
 
 
-def spread(work: Iterator[Callable[[], T]], processes: int) -> Iterator[T]:
+def spread[T](work: Iterator[Callable[[], T]], processes: int) -> Iterator[T]:
     """What the pieces of work come to, as they are done, each in a process that is a copy of this one.
 
     Raises `RuntimeError` when one of them dies.

@@ -106,7 +106,7 @@ def _mix(content: bytearray, start: int, stop: int, before: bytes, random: Rando
 class SimAppendFile:
     """An open file of a `SimDisk`; of no use after the disk went through a crash."""
 
-    def __init__(self, disk: "SimDisk", path: str, file: _File) -> None:
+    def __init__(self, disk: SimDisk, path: str, file: _File) -> None:
         self._disk = disk
         self._path = path
         self._file = file
@@ -269,7 +269,7 @@ class SimDisk:
         """Set the durable content of a file, as if it had always been so."""
         self._files[checked_path(path)] = _File(bytearray(data), len(data))
 
-    def copy(self, random: Random | None = None) -> "SimDisk":
+    def copy(self, random: Random | None = None) -> SimDisk:
         """The disk as it is, in the hands of no process: an old copy, or one to try a crash on."""
         other = SimDisk(random or self._random, capacity_bytes=self.capacity_bytes)
         other._files, other._unsynced_names = copy.deepcopy((self._files, self._unsynced_names))

@@ -104,7 +104,7 @@ class BackupGeneration:
         return f"{json.dumps(head)}\n{body}".encode()
 
     @classmethod
-    def decode(cls, name: str, data: bytes, where: str) -> "BackupGeneration":
+    def decode(cls, name: str, data: bytes, where: str) -> BackupGeneration:
         """Decode and validate the file of a generation. Raises `Corruption` or `ReleaseTooOld`."""
         line, _, body = data.partition(b"\n")
         release = None

@@ -32,7 +32,7 @@ class CheckPlan:
     """
 
     @classmethod
-    def of(cls, archive: Archive, every: int, keep: int | None) -> "CheckPlan":
+    def of(cls, archive: Archive, every: int, keep: int | None) -> CheckPlan:
         """Choose the files that the next backup run checks for damage.
 
         Each file is chosen at least once in `every` runs. After the run, all but `keep` generations may be removed.

@@ -38,7 +38,7 @@ def readable_schema(place: Place, paths: Iterable[str]) -> Any:
         place.fetch(path)
         try:
             return pq.read_schema(place.disk.root / path)
-        except (pa.ArrowException, OSError):
+        except pa.ArrowException, OSError:
             continue
         finally:
             place.release(path)

@@ -204,7 +204,7 @@ def _decoded_record(data: bytes) -> Record:
             devices=None if loose.devices is None else _decoded_devices(loose.devices),
             periods={buckets: list(map(_decoded_period, listed)) for buckets, listed in loose.periods.items()},
         )
-    except (ValueError, TypeError, AttributeError, OverflowError, RecursionError):
+    except ValueError, TypeError, AttributeError, OverflowError, RecursionError:
         return Record()
 
 

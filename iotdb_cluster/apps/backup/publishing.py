@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from iotdb_cluster.apps.backup.day_files import AFTER_CALENDAR, BEFORE_CALENDAR, OUTSIDE_CALENDAR, DayFormat, by_day
 from iotdb_cluster.apps.backup.device_tags import DeviceTags
@@ -66,7 +66,6 @@ An offer ends if nobody uses it for some time, and writing the days of the downl
 _Input = tuple[OfferedPart, DataFile]
 _Window = tuple[list[Span], list[_Input]]
 """Ascending ranges of days that are written together, and all data files that overlap them."""
-T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -345,7 +344,7 @@ def _only_within(pieces: Iterable[DeviceRows], times: list[Span]) -> Iterator[De
             yield rows.where(is_wanted)
 
 
-def _renewing(items: Iterable[T], update: _Update, parts: Sequence[OfferedPart]) -> Iterator[T]:
+def _renewing[T](items: Iterable[T], update: _Update, parts: Sequence[OfferedPart]) -> Iterator[T]:
     """Yield the items unchanged, and regularly ask the nodes to keep the files that they offer for download."""
     for item in items:
         if time.monotonic() >= update.renew_at_s:

@@ -68,7 +68,7 @@ class SavedChecksums:
             self._progress.begin(f"comparing {self._database}", self._expected_bytes)
         try:
             self._results[key] = self._read(saved, known, wanted, types)
-        except (Corruption, CommandRefused):
+        except Corruption, CommandRefused:
             self._results[key] = None
             where = f"{self._archive.place.name}/{path_of(saved.files[0])}"
             self._progress.say(f"{where} or a file that overlaps it cannot be read, so its times are copied again")

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from time import sleep
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from iotdb_cluster.apps.backup.parts import ALL_BUCKETS, OfferedPart, content_in, has_database, uncovered
 from iotdb_cluster.client.connections.failover import parse_address
@@ -34,7 +34,6 @@ from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.membership import Membership
 
-T = TypeVar("T")
 Work = Callable[[OfferedPart], None]
 
 CALL_TIMEOUT_MS = 60_000
@@ -201,7 +200,7 @@ class RunningCluster:
         living = {path for path in now.databases if now.incarnation_of(path) == self.state.incarnation_of(path)}
         return set(self.state.databases) - living
 
-    def _retried(self, action: Callable[[], T]) -> T:
+    def _retried[T](self, action: Callable[[], T]) -> T:
         for attempt in range(1, ATTEMPTS):
             try:
                 return action()

@@ -4,7 +4,6 @@ import zlib
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import TypeVar
 
 from iotdb_cluster.apps.backup.sources import Calls, state_of
 from iotdb_cluster.errors import CommandRefused
@@ -20,8 +19,6 @@ from iotdb_cluster.protocol.payloads.periods import decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.types.identity import NodeId, address_text
 from iotdb_cluster.types.spans import overlapping_sets
-
-R = TypeVar("R")
 
 
 class ReplicaFailed(CommandRefused):
@@ -68,7 +65,7 @@ class Replicas:
         node = self.state.node(NodeId(identifier))
         return f"node {identifier}" if node is None else address_text(node.meta_address)
 
-    def ask(self, node: int, request: DisputeRequest, response_class: type[R]) -> R:
+    def ask[R](self, node: int, request: DisputeRequest, response_class: type[R]) -> R:
         """Send a request to one node, and return its decoded response. Raise `ReplicaFailed`."""
         response = decode_message(RelayedResponse, self.calls.call("relayDispute", node, encode_record(request)))
         if response.failure:

@@ -123,7 +123,7 @@ def gateway(
         raise typer.Exit(2) from error
 
 
-def _stop_at_end_of_input(process: "GatewayProcess") -> None:
+def _stop_at_end_of_input(process: GatewayProcess) -> None:
     # A thread that waits in `sys.stdin` holds its lock, and Python aborts if it finds that at its exit.
     while os.read(sys.stdin.fileno(), 1_024):
         pass

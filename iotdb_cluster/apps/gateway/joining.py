@@ -2,10 +2,6 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Sequence
-from typing import Generic, TypeVar
-
-R = TypeVar("R")
-T = TypeVar("T")
 
 HOLD_MAX_S = 0.25
 """The longest time in seconds that a batch of requests waits for the previous batch with the same key.
@@ -14,14 +10,14 @@ There is a limit because the previous batch may be stuck at a data group without
 """
 BATCH_MAX_COUNT = 256
 
-RunBatch = Callable[[Sequence[R]], Awaitable[Sequence[T]]]
+type RunBatch[R, T] = Callable[[Sequence[R]], Awaitable[Sequence[T]]]
 """A function that runs a batch, and returns one result for each request."""
 
 
-class _Batch(Generic[R, T]):
+class _Batch[R, T]:
     """Requests that run together. The batch accepts more requests while it waits for the previous batch to finish."""
 
-    def __init__(self, run: RunBatch[R, T], before: "asyncio.Future[Sequence[T]] | None") -> None:
+    def __init__(self, run: RunBatch[R, T], before: asyncio.Future[Sequence[T]] | None) -> None:
         """Without a previous batch, there is nothing to wait for. The only request then runs in its own task."""
         self.requests: list[R] = []
         self.has_begun = before is None
@@ -38,13 +34,13 @@ class _Batch(Generic[R, T]):
         await self._has_ended.wait()
         return self.results.result()
 
-    async def _run(self, run: RunBatch[R, T], before: "asyncio.Future[Sequence[T]]") -> Sequence[T]:
+    async def _run(self, run: RunBatch[R, T], before: asyncio.Future[Sequence[T]]) -> Sequence[T]:
         await asyncio.wait([before], timeout=HOLD_MAX_S)
         self.has_begun = True
         return await run(self.requests)
 
 
-class Joiner(Generic[R, T]):
+class Joiner[R, T]:
     """Runs concurrent requests that have the same key in batches.
 
     A request waits only while an earlier one with its key is running. Only the thread of the event loop may use this

@@ -113,7 +113,8 @@ def tables_of(result: Result, wanted: Mapping[str, pa.DataType]) -> tuple[pa.Sch
         return pa.array(_json_values(column.to_pylist(), name, has_bytes=True), pa.string())
 
     return schema, (
-        pa.table(list(map(converted, each.columns, schema, names)), schema=schema) for each in result.tables()
+        pa.table(list(map(converted, each.columns, schema, names, strict=True)), schema=schema)
+        for each in result.tables()
     )
 
 

@@ -155,7 +155,7 @@ def _started(client: ArrowClient, body: Mapping[str, Any]) -> tuple[pa.Schema, B
     return client.query(field_of(body, "sql", str), parameters)
 
 
-def _streamed(call: Call, write: Writer) -> Generator[bytes, None, None]:
+def _streamed(call: Call, write: Writer) -> Generator[bytes]:
     with _connected(call) as client:
         schema, batches = _started(client, json_of(call))
         # Most errors occur before the first batch. The status can still tell them then.

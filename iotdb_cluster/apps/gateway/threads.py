@@ -4,7 +4,6 @@ import math
 import re
 from collections.abc import Awaitable, Callable
 from enum import Enum, auto
-from typing import TypeVar
 
 import anyio
 from starlette.requests import ClientDisconnect
@@ -12,8 +11,6 @@ from starlette.requests import ClientDisconnect
 from iotdb_cluster.apps.gateway.settings import GatewaySettings
 from iotdb_cluster.errors import Busy
 from iotdb_cluster.system.admission import SMALL_REQUEST_BYTES, WAIT_SHARE
-
-T = TypeVar("T")
 
 USUAL_COMPRESSION = 8
 QUICK_STATEMENT_MAX_BYTES = 8 * 1024
@@ -51,7 +48,7 @@ class ThreadQueue:
         self._places = anyio.CapacityLimiter(settings.threads)
         self._unlimited = anyio.CapacityLimiter(math.inf)
 
-    async def begin(self, function: Callable[[], T], has_client_left: Callable[[], Awaitable[bool]]) -> T:
+    async def begin[T](self, function: Callable[[], T], has_client_left: Callable[[], Awaitable[bool]]) -> T:
         """Run a blocking function in a thread, and return its result.
 
         Raises `Busy` if it cannot begin in time, or `ClientDisconnect` if the client left while the request was
@@ -70,7 +67,7 @@ class ThreadQueue:
         finally:
             self._places.release()
 
-    async def go_on(self, function: Callable[[], T]) -> T:
+    async def go_on[T](self, function: Callable[[], T]) -> T:
         """Run another step of a request whose response has begun. Such a step is never refused."""
         return await anyio.to_thread.run_sync(function, limiter=self._places)
 

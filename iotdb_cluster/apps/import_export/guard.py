@@ -28,7 +28,7 @@ def guarded(table: pa.Table) -> pa.Table:
 
 def guarded_tables(schema: pa.Schema, tables: Iterator[pa.Table]) -> tuple[pa.Schema, Iterator[pa.Table]]:
     names = guarded(schema.empty_table()).column_names
-    return pa.schema(map(pa.Field.with_name, schema, names)), map(guarded, tables)
+    return pa.schema(map(pa.Field.with_name, schema, names, strict=True)), map(guarded, tables)
 
 
 def unguarded(texts: pa.Array) -> pa.Array:

@@ -38,7 +38,7 @@ LOGIN_TIMEOUT_MS = 2_000
 
 def printing_sink(
     new_session: Callable[[], InternalSession], mapping: Mapping, say: Callable[[str], None]
-) -> "PrintingSink":
+) -> PrintingSink:
     """Create the sink that prints the points of a dry run. It knows the existing series if it can list them."""
     try:
         with closing(new_session()) as session:

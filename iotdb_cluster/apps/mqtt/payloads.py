@@ -170,7 +170,7 @@ def objects_in(text: str, time_key: str) -> Objects | None:
     if text.startswith(("{", "[")):
         try:
             found = parse_payload(text.encode(errors="surrogateescape"))
-        except (BadMessage, UnicodeEncodeError):
+        except BadMessage, UnicodeEncodeError:
             return None
         return found if isinstance(found, Objects) and found.records else None
     if _TIME_AND_VALUES.fullmatch(text):

@@ -158,7 +158,7 @@ class RecordReader:
             marks = marks and self._without_bad(position, marks)
         try:
             row = self.collector.row_of(values) if values else None
-        except (PathIllegal, UnicodeEncodeError):
+        except PathIllegal, UnicodeEncodeError:
             values = self._without_bad(position, values)
             row = self.collector.row_of(values) if values else None
         if values or marks:

@@ -61,7 +61,7 @@ class Remarks:
         text = "retained messages without a time are skipped, because their age is unknown; new messages are stored"
         self.note(position, About.RETAINED, "", text)
 
-    def copy(self) -> "Remarks":
+    def copy(self) -> Remarks:
         return Remarks(dict(self.refused), dict(self.notices))
 
 

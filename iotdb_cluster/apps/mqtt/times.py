@@ -67,7 +67,7 @@ def check_time_format(form: str) -> None:
 def _is_valid_pattern(pattern: str) -> bool:
     try:
         datetime.strptime(_ANY_MOMENT.strftime(pattern), pattern)  # noqa: DTZ007 - the result is not used
-    except (ValueError, re.error):
+    except ValueError, re.error:
         return False
     return "%" in pattern
 

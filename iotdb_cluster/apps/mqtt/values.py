@@ -59,7 +59,7 @@ class Point(NamedTuple):
     spelling: str = ""
     """The original text of a number in the message, such as `007` or `1.10`."""
 
-    def as_string(self) -> "Point":
+    def as_string(self) -> Point:
         if isinstance(self.value, str):
             return self
         return self._replace(value=self.spelling or str(self.value).lower().removesuffix(".0"))

@@ -40,7 +40,7 @@ class Outcome:
     """The time ranges of points that the centre (target) has refused because they are older than its TTL."""
 
     @classmethod
-    def of(cls, pieces: Sequence[SpanPiece]) -> "Outcome":
+    def of(cls, pieces: Sequence[SpanPiece]) -> Outcome:
         return cls([piece.span for piece in pieces], sum(piece.points for piece in pieces))
 
 

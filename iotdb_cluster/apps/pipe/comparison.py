@@ -57,7 +57,7 @@ class Difference(NamedTuple):
     points: int
 
     @classmethod
-    def of(cls, kind: DifferenceKind, digest: RangeDigest) -> "Difference":
+    def of(cls, kind: DifferenceKind, digest: RangeDigest) -> Difference:
         return cls(kind, digest.device, digest.name, digest.first, digest.last, digest.points)
 
     @property
@@ -68,7 +68,7 @@ class Difference(NamedTuple):
     def key(self) -> SeriesKey:
         return self.device, self.name
 
-    def outside(self, times: Iterable[MarkedSpan]) -> list["Difference"]:
+    def outside(self, times: Iterable[MarkedSpan]) -> list[Difference]:
         """Return the parts of this difference that lie outside `times`.
 
         Each part keeps the whole difference's number of `points`, which is then only an upper bound.

@@ -96,13 +96,13 @@ class SeriesPair:
         old, new = sql_type(self.before), sql_type(self.after)
         return old is new or can_widen(old, new) or {old, new} <= STRING_TYPES
 
-    def reversed(self) -> "SeriesPair":
+    def reversed(self) -> SeriesPair:
         return SeriesPair(self.new_path, self.old_path, self.new, self.old)
 
-    def with_new(self, new: TimeseriesSchema | None) -> "SeriesPair":
+    def with_new(self, new: TimeseriesSchema | None) -> SeriesPair:
         return replace(self, new=new)
 
-    def with_source(self, source: str) -> "SeriesPair":
+    def with_source(self, source: str) -> SeriesPair:
         """Return the pair of results, in which a copy names `source` as its input series if the old one names any."""
         return replace(self, more_props=((SOURCE, source),)) if SOURCE in dict(self.before.props) else self
 

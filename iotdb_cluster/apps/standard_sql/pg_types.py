@@ -25,10 +25,10 @@ class PgType:
     size: int
     category: str
     arrow: pa.DataType
-    element: "PgType | None" = None
+    element: PgType | None = None
 
     @property
-    def array(self) -> "PgType":
+    def array(self) -> PgType:
         return replace(
             self,
             oid=self.array_oid,

@@ -247,7 +247,7 @@ class BackgroundNode:
 
     # -- join a running cluster ----------------------------------------------------------------------------------------
 
-    def member_reports(self, *, listens: bool) -> Generator[Report, None, None]:
+    def member_reports(self, *, listens: bool) -> Generator[Report]:
         """Yield the reports of members of any cluster: of the seed nodes, and of the members that this node knew.
 
         With `listens`, the nodes that call this address follow, unless this node is running. That takes some seconds.
@@ -347,7 +347,7 @@ def _reason(line: str) -> str:
     """Extract the reason from a node's final JSON log line. Return any other line without the program's name."""
     try:
         return str(json.loads(line)["reason"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return line.removeprefix("iotdb-cluster: ")
 
 

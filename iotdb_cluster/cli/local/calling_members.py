@@ -29,7 +29,7 @@ The limit is needed because anybody may send `hello`. Members that find the queu
 """
 
 
-def calling_members(settings: Settings) -> Generator[Address, None, None]:
+def calling_members(settings: Settings) -> Generator[Address]:
     """Listen on the meta port of a stopped node, and yield the meta address of each caller that knows the secret.
 
     A caller that names an invalid address is skipped. The listening ends when every running member has had time to

@@ -168,7 +168,7 @@ class LocalCluster:
         detached: bool = False,
         with_gateways: bool = False,
         with_tls: bool = False,
-    ) -> "LocalCluster":
+    ) -> LocalCluster:
         """Open the cluster in `directory`, or make a new one; does not start it. Raises `StartRefused`.
 
         A new cluster's client ports are `client_port`, `client_port + 1`, ..., or free ones. Gateways get the free
@@ -232,7 +232,7 @@ class LocalCluster:
                 self.wait_until_ready(timeout_s, give_up=give_up, on_wait=on_wait)
                 self._check_optional_ports()
                 return
-            except (StartRefused, NotAuthenticated):  # The latter comes from a node of another cluster at our port.
+            except StartRefused, NotAuthenticated:  # The latter comes from a node of another cluster at our port.
                 self._stop_nodes()
                 if attempt == START_ATTEMPTS or not self._replace_lost_ports():
                     raise

@@ -414,7 +414,7 @@ def _is_own_address(host: str) -> bool:
     return host == address or not is_loopback(address)
 
 
-def _authority(directory: Path, settings: Settings) -> "Authority":
+def _authority(directory: Path, settings: Settings) -> Authority:
     from iotdb_cluster.cli.local.authority import Authority  # slow to import, and rarely needed
 
     authority = Authority(directory, may_create=not settings.has_tls)
@@ -425,7 +425,7 @@ def _authority(directory: Path, settings: Settings) -> "Authority":
     return authority
 
 
-def _change_existing(existing: Configuration, content: bytes, authority: "Authority | None") -> list[str]:
+def _change_existing(existing: Configuration, content: bytes, authority: Authority | None) -> list[str]:
     """Write the changed configuration of the existing node, and issue a certificate for it if it had no TLS but gets it
     now.
     """

@@ -139,7 +139,7 @@ def check_unused(homes: Iterable[Path]) -> None:
 def write_directory(
     home: Path,
     values: Mapping[str, Any],
-    authority: "Authority | None",
+    authority: Authority | None,
     *,
     systemd: bool,
     has_default_zone: bool = False,

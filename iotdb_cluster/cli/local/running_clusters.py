@@ -74,7 +74,7 @@ def _noted_clusters() -> list[Path]:
     """
     try:
         return [Path(line) for line in _clusters_file().read_text(encoding="utf-8").splitlines()]
-    except (OSError, RuntimeError):
+    except OSError, RuntimeError:
         return []
 
 

@@ -57,7 +57,7 @@ def holds_directory(pid: int, directory: Path) -> bool:
     lock = os.path.realpath(directory / LOCK_FILE)
     try:
         return any(file.path == lock for file in psutil.Process(pid).open_files())
-    except (psutil.Error, ValueError):  # A damaged pid file may hold a negative number.
+    except psutil.Error, ValueError:  # A damaged pid file may hold a negative number.
         return False
 
 

@@ -161,7 +161,7 @@ def _is_removed_here(target: Address, identifier: NodeId | None) -> bool:
     """
     try:
         identity = decode_identity(Path(configured_node().data_dir, IDENTITY_FILE).read_bytes())
-    except (OSError, ClusterError):
+    except OSError, ClusterError:
         return False
     is_meant = (identity.address.ip, identity.address.meta_port) == target and identifier in (None, identity.identifier)
     if not is_meant or identity.tombstone is None:

@@ -64,7 +64,7 @@ def run_prompt(session: InternalSession, statements: Statements, console: Consol
         try:
             text = prompt.prompt(f"{session.dialect} sql> ")
             statements.run(text)
-        except (EOFError, Quit):
+        except EOFError, Quit:
             return
         except KeyboardInterrupt:
             console.print("interrupted", style="dim")

@@ -63,7 +63,7 @@ def remember_members(known: Address, members: Iterable[Address]) -> None:
             _known_tls.setdefault(address, _known_tls[known])
 
 
-def remember_configuration(settings: "Settings", *other_meta_ports: Address) -> None:
+def remember_configuration(settings: Settings, *other_meta_ports: Address) -> None:
     """Remember the secret and the certificates in a node's settings, for connections to that node and its cluster.
 
     If the node is on this machine, connections to it also go to the address on which it listens.

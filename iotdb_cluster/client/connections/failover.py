@@ -4,7 +4,7 @@ import random
 import time
 from collections.abc import Callable, Iterable, Sequence
 from math import inf
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from iotdb_cluster.client.connections.statuses import NodeTooOld, had_no_effect, is_over_time_limit, node_too_old, typed
 from iotdb_cluster.errors import (
@@ -70,10 +70,6 @@ class Connection(Protocol):
         """Close the connection. Closing it again does nothing."""
 
 
-C = TypeVar("C", bound=Connection)
-T = TypeVar("T")
-
-
 def parse_address(text: str) -> Address:
     """Parse `host:port`, with an IPv6 host in brackets. Raises a `ValueError` that names the text."""
     host, colon, port = text.strip().rpartition(":")
@@ -90,7 +86,7 @@ def parse_addresses(texts: Iterable[str]) -> list[Address]:
     return list(dict.fromkeys(map(parse_address, parts or [""])))
 
 
-class Failover(Generic[C]):
+class Failover[C: Connection]:
     """Keeps a connection to one of several nodes, and moves to the next node if it fails. For one thread at a time.
 
     `connect(address, timeout_ms)` opens a connection.
@@ -135,7 +131,7 @@ class Failover(Generic[C]):
         """The connection that is open now."""
         return self._connection
 
-    def run(
+    def run[T](
         self,
         attempt: Callable[[C, int], T],
         *,
@@ -226,7 +222,7 @@ class Failover(Generic[C]):
         if connection is not None:
             connection.close()
 
-    def _attempt(self, attempt: Callable[[C, int], T], connect_ms: int, attempt_ms: int, ends_at_s: float) -> T:
+    def _attempt[T](self, attempt: Callable[[C, int], T], connect_ms: int, attempt_ms: int, ends_at_s: float) -> T:
         try:
             if self._connection is None:
                 self._connection = self._connect(self.address, connect_ms)
@@ -243,7 +239,7 @@ class Failover(Generic[C]):
             self._choose_next(error)
             raise
 
-    def _attempt_at(self, connection: C, attempt: Callable[[C, int], T], attempt_ms: int, ends_at_s: float) -> T:
+    def _attempt_at[T](self, connection: C, attempt: Callable[[C, int], T], attempt_ms: int, ends_at_s: float) -> T:
         if not self._limits_only_silence:
             connection.allow_progress_until(ends_at_s)
             return attempt(connection, attempt_ms)

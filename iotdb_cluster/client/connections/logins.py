@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from time import monotonic
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from iotdb_cluster.client.connections.failover import OVERLOAD_WAIT_SHARE, Address, Failover
 from iotdb_cluster.client.connections.routes import RouteFinder, Routes
@@ -42,8 +42,6 @@ CLOSE_TIMEOUT_MS = 1_000
 REPORT_TIMEOUT_MS = 1_000
 LAYOUT_TIMEOUT_MS = 3_000
 """The timeout for fetching the status report that lists the databases. It leaves time to skip one silent node."""
-
-T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -213,7 +211,7 @@ class Logins:
             self._finder.note_miss()
         return self._by_leader[leader]
 
-    def _ask_layout(self) -> "tuple[Address, Report]":
+    def _ask_layout(self) -> tuple[Address, Report]:
         from iotdb_cluster.types.status.report import Report
 
         def attempt(login: Login, timeout_ms: int) -> tuple[Address, Report]:
@@ -222,7 +220,7 @@ class Logins:
 
         return self._for_reports.run(attempt, repeatable=True)
 
-    def _ask_node(self, address: Address) -> "Report":
+    def _ask_node(self, address: Address) -> Report:
         from iotdb_cluster.types.status.report import Report
 
         with ThriftClient(address, SERVICE, connect_timeout_ms=REPORT_TIMEOUT_MS, tls=self._account.tls) as client:
@@ -308,7 +306,7 @@ def _log_out(login: Login, client: ThriftClient) -> None:
         client.call("closeSession", (structs.TSCloseSessionReq(sessionId=login.session_id),), CLOSE_TIMEOUT_MS)
 
 
-def _retryable(call: Callable[[], T]) -> T:
+def _retryable[T](call: Callable[[], T]) -> T:
     """Run a call that only creates or changes a session, and turn a lost response into `Unreachable`.
 
     Such a call may safely be repeated at the next node.

@@ -35,7 +35,7 @@ class Routes:
     client can reach. An outdated route only costs time, because every node forwards calls to the leader.
     """
 
-    def __init__(self, layout: "Report | None", reports: "Mapping[Address, Report]") -> None:
+    def __init__(self, layout: Report | None, reports: Mapping[Address, Report]) -> None:
         address_of = {report.node.identifier: address for address, report in reports.items()}
         leaders: dict[NodeId, tuple[Term, NodeId]] = {}
         for report in reports.values():
@@ -78,8 +78,8 @@ class RouteFinder:
     def __init__(
         self,
         given: Sequence[Address],
-        ask_layout: "Callable[[], tuple[Address, Report]]",
-        ask_node: "Callable[[Address], Report]",
+        ask_layout: Callable[[], tuple[Address, Report]],
+        ask_node: Callable[[Address], Report],
     ) -> None:
         self._given = given
         self._ask_layout = ask_layout
@@ -123,7 +123,7 @@ class RouteFinder:
         ]
         return Routes(layout, self._reports_at(others, layout) | reports)
 
-    def _reports_at(self, addresses: Iterable[Address], layout: "Report") -> "dict[Address, Report]":
+    def _reports_at(self, addresses: Iterable[Address], layout: Report) -> dict[Address, Report]:
         """Fetch the status reports of some nodes in parallel, so that silent nodes share one timeout.
 
         In the client's network, the address of a member may belong to a node of another cluster. Such a node is left
@@ -140,7 +140,7 @@ class RouteFinder:
                 self._silent_until_s[address] = monotonic() + SILENT_FOR_S
         return reports
 
-    def _report_at(self, address: Address) -> "Report | None":
+    def _report_at(self, address: Address) -> Report | None:
         try:
             return self._ask_node(address)
         except RequestError:

@@ -53,11 +53,11 @@ class Page:
     def __len__(self) -> int:
         return len(self.times)
 
-    def select(self, places: Sequence[int]) -> "Page":
+    def select(self, places: Sequence[int]) -> Page:
         """Return a page with the columns at these positions, which may repeat."""
         return Page(self.times, tuple(map(self.columns.__getitem__, places)))
 
-    def rows_from(self, first: int) -> "Page":
+    def rows_from(self, first: int) -> Page:
         """Return the rows from this position on."""
         columns = [
             Column(each.values[first:], None if each.valid is None else each.valid[first:]) for each in self.columns

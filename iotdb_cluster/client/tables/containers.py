@@ -10,7 +10,7 @@ from datetime import date, datetime
 from itertools import repeat
 from operator import is_
 from types import NoneType
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 import pyarrow as pa
@@ -23,7 +23,7 @@ from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.types.messages.wording import counted
 
-Cells: TypeAlias = "pa.ChunkedArray | list[Any]"
+type Cells = pa.ChunkedArray | list[Any]
 """The content of a column: an Arrow column whose `null_count` counts all gaps, or Python objects with None for gaps."""
 
 _ARROW_TYPES = (
@@ -201,7 +201,7 @@ def _of_arrow(column: pa.ChunkedArray) -> pa.ChunkedArray:
     return column
 
 
-def _chunked(array: "pa.Array | pa.ChunkedArray") -> pa.ChunkedArray:
+def _chunked(array: pa.Array | pa.ChunkedArray) -> pa.ChunkedArray:
     return array if isinstance(array, pa.ChunkedArray) else pa.chunked_array([array])
 
 

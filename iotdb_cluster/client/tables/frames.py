@@ -1,7 +1,7 @@
 """Lists the kinds of table that the client knows, and finds their columns, also in the index of a DataFrame."""
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 import pyarrow as pa
 from numpy.typing import ArrayLike
@@ -24,7 +24,7 @@ class ArrowStream(Protocol):
     def __arrow_c_stream__(self, requested_schema: object = None) -> object: ...
 
 
-Table: TypeAlias = "pa.Table | DataFrame | Series | ArrowStream | Mapping[str, ArrayLike]"
+type Table = pa.Table | DataFrame | Series | ArrowStream | Mapping[str, ArrayLike]
 
 
 class GivenColumn(NamedTuple):
@@ -55,7 +55,15 @@ def columns_of(table: Any, time: str | None, *others: str) -> list[GivenColumn]:
             return [GivenColumn(plain_name(label), _widened_if_of_polars(column)) for label, column in table.items()]
         if hasattr(table, "__arrow_c_stream__"):
             arrow = table if isinstance(table, pa.Table) else pa.table(table)
-            return list(map(GivenColumn, arrow.column_names, arrow.columns, [each.metadata for each in arrow.schema]))
+            return list(
+                map(
+                    GivenColumn,
+                    arrow.column_names,
+                    arrow.columns,
+                    [each.metadata for each in arrow.schema],
+                    strict=True,
+                )
+            )
     raise ValueRefused(f"a table is a DataFrame, a pyarrow.Table or a dict of columns, not {type(table).__name__}")
 
 
@@ -95,7 +103,7 @@ def _label_text(label: object) -> str:
     return plain_name(label) if isinstance(label, str | bytes) else str(label)
 
 
-def _as_frame(table: Any) -> "DataFrame":
+def _as_frame(table: Any) -> DataFrame:
     if not is_instance(table, "pandas", "Series"):
         return table
     if table.name is None:
@@ -110,7 +118,7 @@ def has_index_of_times(table: Any) -> bool:
     return any(level.dtype.kind == "M" for level in getattr(table.index, "levels", [table.index]))
 
 
-def _columns_of_frame(frame: "DataFrame", time: str | None, *others: str) -> list[GivenColumn]:
+def _columns_of_frame(frame: DataFrame, time: str | None, *others: str) -> list[GivenColumn]:
     """Return the columns of a DataFrame, and its index if that has the times, one of `others`, or several levels.
 
     A level with the name of a column is left out. So is an unnamed level, unless it is taken for the times.
@@ -137,7 +145,7 @@ def _columns_of_frame(frame: "DataFrame", time: str | None, *others: str) -> lis
     return of_index + columns
 
 
-def _only_counts(index: "Index") -> bool:
+def _only_counts(index: Index) -> bool:
     """True for an unnamed index such as 0, 1, 2, the default of pandas.
 
     As times, these numbers would all be on 1 January 1970.

@@ -43,7 +43,7 @@ class TypedColumns:
 
     def packed_values(self) -> bytes:
         """Return the values as the bytes of a tablet, which cannot have gaps. Raises `ValueRefused`."""
-        return b"".join(map(packed_column, self.measurements, self.kinds, self.values))
+        return b"".join(map(packed_column, self.measurements, self.kinds, self.values, strict=True))
 
     def checked(self) -> CheckedRows:
         """Describe columns without gaps for the checks of a write."""

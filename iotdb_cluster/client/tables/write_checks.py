@@ -165,7 +165,7 @@ def may_be_misplaced(given: object, time: int, zone: tzinfo, precision: Precisio
     return bool(unit_mistaken_for(time, precision) or digit_date_format(time))
 
 
-def _collisions(rows: CheckedRows, words: "_Wording") -> str | None:
+def _collisions(rows: CheckedRows, words: _Wording) -> str | None:
     times = rows.times
     if len(rows.devices) == len(times.values):
         return None

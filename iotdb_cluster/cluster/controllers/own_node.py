@@ -19,7 +19,7 @@ class Obstacle(NamedTuple):
     """True if the node goes on once a person has confirmed an earlier automatic replacement."""
 
     @classmethod
-    def of(cls, error: RequestError) -> "Obstacle":
+    def of(cls, error: RequestError) -> Obstacle:
         return cls(error.message, isinstance(error, ConfirmationMissing))
 
 

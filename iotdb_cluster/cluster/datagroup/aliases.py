@@ -6,7 +6,7 @@ in a block of several devices, the same column may be an alias in some, and a na
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import numpy as np
 
@@ -22,8 +22,6 @@ from iotdb_cluster.types.schema import WIDTH_BYTES
 AliasLookup = Callable[[Sequence[str]], Mapping[int, Mapping[str, str]]]
 """Returns the names of series by their aliases, for the position of each of some devices that has aliases."""
 
-_Plan = TypeVar("_Plan", InsertPlan, TabletPlan)
-
 
 class RenamedBlock(NamedTuple):
     block: Block
@@ -31,7 +29,7 @@ class RenamedBlock(NamedTuple):
     """The rows that have a value under both the name and the alias of a series."""
 
 
-def plan_without_aliases(plan: _Plan, aliases_of: AliasLookup) -> _Plan:
+def plan_without_aliases[Plan: (InsertPlan, TabletPlan)](plan: Plan, aliases_of: AliasLookup) -> Plan:
     """Return a row or a tablet with the names of its series, or the same object if it has no alias.
 
     Raises `ValueRefused` if it has both the name and the alias of a series.

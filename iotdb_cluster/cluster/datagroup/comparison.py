@@ -272,7 +272,7 @@ def _exact_checksum(member: DataGroupMember, present: PresentDatabase, span: Mar
             return None
         try:
             return sum_of(checksums.computed(period, check_stop) for period in periods)
-        except (Busy, FileDamaged):
+        except Busy, FileDamaged:
             return None  # `status` shows how far the comparison came, and the store has noted any damage.
 
 

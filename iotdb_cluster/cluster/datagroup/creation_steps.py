@@ -40,7 +40,7 @@ class CreationSteps:
                 self.is_whole_batch = False
 
     @classmethod
-    def of(cls, prepared: Prepared) -> "CreationSteps | None":
+    def of(cls, prepared: Prepared) -> CreationSteps | None:
         """Return the steps of a batch, or None if its series are few enough to be proposed with it."""
         if prepared.budget is None or sum(prepared.budget.work.values()) <= STEP_WORK:
             return None

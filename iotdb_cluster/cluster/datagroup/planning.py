@@ -6,7 +6,7 @@ the log alone.
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TypeVar, cast
+from typing import cast
 
 from iotdb_cluster.cluster.datagroup.aliases import AliasLookup, block_without_aliases, plan_without_aliases
 from iotdb_cluster.cluster.datagroup.block_planning import BlockPlanner, PreparedBlock, SeriesLookup
@@ -70,8 +70,6 @@ from iotdb_cluster.types.plans import (
 from iotdb_cluster.types.schema import Measurement
 from iotdb_cluster.types.widening import former_types, widening_advice
 from iotdb_cluster.types.write_rules import CURRENT_TEXT_WRITES, V2020_WRITES
-
-_Blocks = TypeVar("_Blocks", BlockPlan, BlockListPlan)
 
 _STALE_REFUSALS = (StorageGroupUnknown, PathNotFound, ValueRefused, TooManySeries)
 """The errors with which a member may wrongly refuse a valid plan, if it has not applied all entries yet."""
@@ -152,14 +150,14 @@ class Prepared:
     def encode(self, plan: Plan) -> bytes:
         return of_incarnations(self.incarnations, encode_plan(plan))
 
-    def in_own_bytes(self, plan: _Blocks) -> tuple[_Blocks, bytes]:
+    def in_own_bytes[Blocks: (BlockPlan, BlockListPlan)](self, plan: Blocks) -> tuple[Blocks, bytes]:
         """Encode a plan with blocks of rows. Return an equal plan whose values refer to the encoded bytes, and these
         bytes.
 
         So memory holds the values only once.
         """
         data = self.encode(plan)
-        return cast(_Blocks, decode_plan(data, named_incarnations(data)[1])), data
+        return cast(Blocks, decode_plan(data, named_incarnations(data)[1])), data
 
     def check_undivided(self, data: bytes) -> None:
         """Raise `BlockMustBeSplit` if the plan `data` is too large for one entry. The sender then divides the plan."""

@@ -4,13 +4,11 @@ import itertools
 import threading
 from collections import OrderedDict
 from collections.abc import Callable
-from typing import ClassVar, TypeVar
+from typing import ClassVar
 
 from iotdb_cluster.clock import Clock
 from iotdb_cluster.errors import Busy, RequestError
 from iotdb_cluster.types.identity import GroupId, NodeId
-
-Reader = TypeVar("Reader", bound="RemoteReader")
 
 
 class RemoteReader:
@@ -60,7 +58,7 @@ class Readers:
         reader.close()
         raise Busy(f"{count} readers are open, read_open_max_count allows no more: end a query")
 
-    def find(self, group: GroupId, reader_id: int, kind: type[Reader]) -> Reader:
+    def find[Reader: RemoteReader](self, group: GroupId, reader_id: int, kind: type[Reader]) -> Reader:
         self.expire()
         with self._guard:
             reader = self._readers.get(reader_id) or self._ended.get(reader_id)

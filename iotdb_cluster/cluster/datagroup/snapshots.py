@@ -8,7 +8,7 @@ import threading
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import structlog
 
@@ -54,8 +54,6 @@ REFUSED_PAUSE_MAX_TIMEOUTS = 10
 """The longest such pause, in multiples of `election_timeout_max_ms`."""
 
 OFFER_NUMBER_MAX = 1 << 62
-
-T = TypeVar("T")
 
 
 class Member(Protocol):
@@ -410,6 +408,6 @@ class SnapshotReceiver:
         self._context.submit(note_removed)
         await self._in_time(removed)
 
-    async def _in_time(self, pending: Pending[T]) -> T:
+    async def _in_time[T](self, pending: Pending[T]) -> T:
         deadline = Deadline.after(self._context.clock, self._context.settings.snapshot_timeout_ms)
         return await pending.within(deadline, OutcomeUnknown("the snapshot was not installed in time"))

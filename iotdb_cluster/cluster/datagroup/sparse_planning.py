@@ -129,7 +129,7 @@ class SparsePlanner(BasePlanner):
         """
         devices = map(self._block.devices.__getitem__, self._device_of[firsts].tolist())
         names = map(self._cells.names.__getitem__, self._cells.name_of[firsts].tolist())
-        errors = list(map(self._refusal_of, devices, names))
+        errors = list(map(self._refusal_of, devices, names, strict=False))
         if any(errors):
             by_series = new_cells[np.argsort(new_series_of, kind="stable")]
             for error, own in zip(errors, np.split(by_series, np.bincount(new_series_of).cumsum()[:-1]), strict=True):

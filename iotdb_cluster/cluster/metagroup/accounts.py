@@ -64,7 +64,7 @@ class AccountChange:
         return i32(self.change) + text(self.name) + text(self.other) + text(self.secret) + each(self.privileges, text)
 
     @classmethod
-    def decode(cls, body: bytes) -> "AccountChange":
+    def decode(cls, body: bytes) -> AccountChange:
         """Decode the body of an ACCOUNT entry. Raises `MalformedInput`."""
         reader = PayloadReader(body, "ACCOUNT")
         number = reader.i32()
@@ -94,13 +94,13 @@ class Account:
     password, so it is random, and no log entry needs a separate field for it.
     """
 
-    def with_secret(self, secret: str) -> "Account":
+    def with_secret(self, secret: str) -> Account:
         """Return a copy of the user with a new password hash."""
         # Nodes of format 4 take the salt for the identity. A hash of their form must have that effect here, too.
         identity = self.identity if has_parameters(secret) else salt_of(secret)
         return replace(self, secret=secret, identity=identity)
 
-    def without_role(self, role: str) -> "Account":
+    def without_role(self, role: str) -> Account:
         return replace(self, roles=tuple(each for each in self.roles if each != role))
 
     def places(self, right: str) -> list[str]:
@@ -144,7 +144,7 @@ class Accounts:
         holders = [] if user is None else self.holders(user)
         return frozenset([place for holder in holders for place in holder.places(right)])
 
-    def after(self, change: AccountChange) -> "Accounts":
+    def after(self, change: AccountChange) -> Accounts:
         """Return the accounts after a change. Raises `AccountRefused` if it conflicts with the existing accounts."""
         name, role = change.name, change.other
         users, roles = _ByName("user", self.users), _ByName("role", self.roles)
@@ -183,7 +183,7 @@ class Accounts:
                 users[name] = users[name].without_role(role)
         return replace(self, users=users.sorted(), roles=roles.sorted())
 
-    def with_missing(self, other: "Accounts") -> "Accounts":
+    def with_missing(self, other: Accounts) -> Accounts:
         """Return the accounts with the users and roles of `other` added. If a name exists here, that account stays."""
         users, roles = _ByName("user", other.users + self.users), _ByName("role", other.roles + self.roles)
         return replace(self, users=users.sorted(), roles=roles.sorted())
@@ -196,7 +196,7 @@ class Accounts:
         return data
 
     @classmethod
-    def decode(cls, data: bytes) -> "Accounts":
+    def decode(cls, data: bytes) -> Accounts:
         """Decode the accounts that `encode` has written, in any format. Raises `MalformedInput`."""
         reader = PayloadReader(data, "accounts")
         users, roles = reader.each(lambda: _read(reader), 16), reader.each(lambda: _read(reader), 16)

@@ -91,7 +91,7 @@ class Origin(NamedTuple):
         return " ".join(self)
 
     @classmethod
-    def parse(cls, text: str) -> "Origin":
+    def parse(cls, text: str) -> Origin:
         cluster, _, rest = text.partition(" ")
         generation, _, database = rest.partition(" ")
         return cls(cluster, generation, database)
@@ -130,7 +130,7 @@ class Backups:
         unfinished = (each for each in self.restores if not each.is_done)
         return next((each for each in unfinished if is_prefix(each.path, path) or is_prefix(path, each.path)), None)
 
-    def with_restore(self, path: str, restore: Restore | None) -> "Backups":
+    def with_restore(self, path: str, restore: Restore | None) -> Backups:
         others = [each for each in self.restores if each.path != path]
         return replace(self, restores=tuple(sorted(others if restore is None else [*others, restore])))
 
@@ -139,5 +139,5 @@ class Backups:
         return i64(self.last_made_ms) + restores
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "Backups":
+    def read(cls, reader: PayloadReader) -> Backups:
         return cls(reader.i64(), reader.each(lambda: Restore(reader.text(), reader.text(), reader.boolean()), 9))

@@ -85,7 +85,7 @@ class DatabasePlan(NamedTuple):
     incarnations: Named
 
     @classmethod
-    def decode(cls, data: bytes) -> "DatabasePlan":
+    def decode(cls, data: bytes) -> DatabasePlan:
         incarnations, offset = named_incarnations(data)
         return cls(decode_plan(data, offset), incarnations)
 
@@ -106,7 +106,7 @@ class FormatChange:
         return Payload(EntryKind.FORMAT, i32(self.format) + text(self.release) + encode_nodes(self.readers))
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "FormatChange":
+    def read(cls, reader: PayloadReader) -> FormatChange:
         return cls(reader.i32(), reader.text(), read_nodes(reader))
 
 

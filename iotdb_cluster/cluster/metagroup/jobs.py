@@ -88,7 +88,7 @@ class Job:
             found.append(JobTrouble.DROPPING)
         return tuple(found)
 
-    def after(self, report: JobReported) -> "Job":
+    def after(self, report: JobReported) -> Job:
         """Return the job after a new report. It keeps the earlier progress and incidents if the report has none.
 
         A job forgets its incidents when it restarts, and a restart must not end a warning.
@@ -117,7 +117,7 @@ class Jobs:
 
     jobs: tuple[Job, ...] = ()
 
-    def after_report(self, report: JobReported) -> "Jobs":
+    def after_report(self, report: JobReported) -> Jobs:
         """Return the list with a job's report applied. Raises `MetadataRefused` if a new job would exceed a limit."""
         key = JobKey(report.status.kind, report.status.name, report.user)
         position = bisect_left(self.jobs, key, key=lambda job: job.key)
@@ -131,14 +131,14 @@ class Jobs:
             job = Job(*report, state_since_ms=report.at_ms)
         return Jobs((*before, job, *after))
 
-    def without(self, key: JobKey) -> "Jobs":
+    def without(self, key: JobKey) -> Jobs:
         return Jobs(tuple(job for job in self.jobs if job.key != key))
 
     def encode(self) -> bytes:
         return each(self.jobs, _encode_job)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "Jobs":
+    def read(cls, reader: PayloadReader) -> Jobs:
         return cls(reader.each(lambda: Job(*_read_report(reader), state_since_ms=reader.i64()), 50))
 
 

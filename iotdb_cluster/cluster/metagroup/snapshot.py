@@ -7,7 +7,6 @@ import struct
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TypeVar
 
 from iotdb_cluster.cluster.metagroup.accounts import Accounts
 from iotdb_cluster.cluster.metagroup.backups import Backups
@@ -38,8 +37,6 @@ from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.replacements import AutomaticReplacement, Succession
 from iotdb_cluster.types.snapshots import MetaSnapshot
-
-T = TypeVar("T")
 
 SNAPSHOT_VERSION = 3
 
@@ -241,7 +238,7 @@ def _with_section(state: MetaState, name: str, data: bytes) -> MetaState:
     raise UnknownVersion(f"a meta snapshot with the section {name[:40]!r}")
 
 
-def _only(values: Iterable[T]) -> T | None:
+def _only[T](values: Iterable[T]) -> T | None:
     items = list(values)
     if len(items) > 1:
         raise MalformedInput(f"{len(items)} values where there is at most one")

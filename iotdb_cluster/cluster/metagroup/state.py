@@ -330,7 +330,7 @@ class MetaState:
 
     # -- applying ----------------------------------------------------------------------------------------------------
 
-    def apply(self, entry: Entry) -> "tuple[MetaState, Outcome]":
+    def apply(self, entry: Entry) -> tuple[MetaState, Outcome]:
         """The state after `entry`, and its outcome. An entry that can't be applied changes `applied` only.
 
         Raises `UnreadableEntry` or `ReleaseTooOld` if this node cannot know what the entry does.
@@ -352,7 +352,7 @@ class MetaState:
             state = replace(state, zones=state.zones.limited_to(state.roster), replacements=replacements)
         return replace(state, applied=entry.index), outcome
 
-    def _after(self, change: MetaChange, index: LogIndex) -> "MetaState":
+    def _after(self, change: MetaChange, index: LogIndex) -> MetaState:
         if isinstance(change, NewMembership):
             return self._after_membership(change, index)
         roster = self.roster
@@ -396,7 +396,7 @@ class MetaState:
             case DatabasePlan(plan, incarnations):
                 return self._after_plan(plan, incarnations, index)
 
-    def _after_node_change(self, change: NodeChange, roster: Roster, index: LogIndex) -> "MetaState":
+    def _after_node_change(self, change: NodeChange, roster: Roster, index: LogIndex) -> MetaState:
         match change:
             case NodeStart():
                 return self._after_start(*change)
@@ -420,7 +420,7 @@ class MetaState:
             case GroupMembers():
                 return replace(self, roster=roster.after_report(*change))
 
-    def _after_slot_step(self, change: SlotStep, roster: Roster, index: LogIndex) -> "MetaState":
+    def _after_slot_step(self, change: SlotStep, roster: Roster, index: LogIndex) -> MetaState:
         match change:
             case Intent():
                 return replace(self, moves=after_intent(change, roster, self.moves, self.placement))
@@ -436,7 +436,7 @@ class MetaState:
                     raise MetadataRefused("the plan names a slot that does not exist, or a node that does not stay")
                 return replace(self, placement=self.placement.after_plan(number, wanted))
 
-    def _after_backup_step(self, change: BackupStep, index: LogIndex) -> "MetaState":
+    def _after_backup_step(self, change: BackupStep, index: LogIndex) -> MetaState:
         match change:
             case BackupMade(time_ms):
                 return replace(self, backups=replace(self.backups, last_made_ms=time_ms))
@@ -447,7 +447,7 @@ class MetaState:
             case AccountsRestored(accounts):
                 return replace(self, accounts=self.accounts.with_missing(accounts))
 
-    def _after_job_step(self, change: JobStep) -> "MetaState":
+    def _after_job_step(self, change: JobStep) -> MetaState:
         match change:
             case JobReported(user, identity):
                 self.require(Feature.JOBS)
@@ -459,7 +459,7 @@ class MetaState:
             case JobDropped(key):
                 return replace(self, jobs=self.jobs.without(key))
 
-    def _after_query_step(self, change: ContinuousQueryStep) -> "MetaState":
+    def _after_query_step(self, change: ContinuousQueryStep) -> MetaState:
         match change:
             case RulesAdded():
                 ttls = self.ttls.with_missing(change.ttls)
@@ -490,7 +490,7 @@ class MetaState:
                 self.require(Feature.RECORDED_ZONES)
                 return replace(self, continuous_queries=self.continuous_queries.after(change))
 
-    def _after_ranges(self, change: RangesChanged) -> "MetaState":
+    def _after_ranges(self, change: RangesChanged) -> MetaState:
         self.require(Feature.INCOMPLETE_RANGES)
         if self.claimed_database_of(change.database) != change.database:
             raise MetadataRefused(f"{change.database} is not a database")
@@ -504,7 +504,7 @@ class MetaState:
             queries = queries.after_refill(change)
         return replace(self, continuous_queries=queries, pipes=pipes)
 
-    def _after_expiry(self, change: ExpiryAllowed) -> "MetaState":
+    def _after_expiry(self, change: ExpiryAllowed) -> MetaState:
         self.require(Feature.EXPIRY_PAUSES if change.has_pause else Feature.WAITING_EXPIRY)
         if change.basis != self.expiry_basis(change.expiry.database):
             raise PlanOutdated("a TTL, a database or a continuous query has changed: plan the expiry again")
@@ -513,7 +513,7 @@ class MetaState:
         pipes = self.pipes if guard is None else self.pipes.after_expiry(change, guard.allowed)
         return replace(self, continuous_queries=self.continuous_queries.after(change), pipes=pipes)
 
-    def _after_pipe_step(self, step: PipeStep) -> "MetaState":
+    def _after_pipe_step(self, step: PipeStep) -> MetaState:
         self.require(feature_of_step(step))
         if isinstance(step, PipeOpened | PipeAccepted):
             database = step.options.database if isinstance(step, PipeOpened) else step.pipe.target.path
@@ -525,7 +525,7 @@ class MetaState:
             return replace(after, continuous_queries=self.continuous_queries.with_incomplete(record))
         return after
 
-    def _with_pipes(self, pipes: Pipes) -> "MetaState":
+    def _with_pipes(self, pipes: Pipes) -> MetaState:
         """Return the state with `pipes`, and without the job reports of the pipes that no longer exist.
 
         These jobs would otherwise be reported as silent for ever.
@@ -535,7 +535,7 @@ class MetaState:
         gone = [job.key for job in self.jobs.jobs if job.key.kind == PIPE_JOB and not pipes.has(job.key.name)]
         return replace(self, pipes=pipes, jobs=reduce(Jobs.without, gone, self.jobs))
 
-    def _after_addition(self, change: NodeAddition, roster: Roster) -> "MetaState":
+    def _after_addition(self, change: NodeAddition, roster: Roster) -> MetaState:
         node, arrival = change
         after = roster.after_adding(node)
         if arrival is None:
@@ -554,7 +554,7 @@ class MetaState:
         zones = self.zones.after_zone(NodeZone(node.identifier, arrival.zone), after)
         return replace(self, roster=after, zones=zones, replacements=replacements)
 
-    def _after_progress(self, progress: Progress, roster: Roster, index: LogIndex) -> "MetaState":
+    def _after_progress(self, progress: Progress, roster: Roster, index: LogIndex) -> MetaState:
         self._check_progress(progress)
         after, moves, placement = after_progress(progress, roster, self.moves, self.placement, index)
         record, moved = self.moves.record(progress.move), self.moved_buckets
@@ -571,7 +571,7 @@ class MetaState:
         if progress.step is MetaStep.COPIED and record and self.incarnations.holds_up(record.move, self.slot_map):
             raise ChangeRunning(f"move {progress.move} waits until a dropped database is deleted")
 
-    def _after_spread(self, step: Spread, roster: Roster, index: LogIndex) -> "MetaState":
+    def _after_spread(self, step: Spread, roster: Roster, index: LogIndex) -> MetaState:
         if step.limit == AUTO_GROUPS:
             self.require(Feature.AUTO_GROUPS)
         exists = self.claimed_database_of(step.database) == step.database
@@ -585,7 +585,7 @@ class MetaState:
         table, placement = after_spread(step, roster, self.placement, self.moves)
         return replace(self, roster=replace(roster, table=table.at(index)), placement=placement)
 
-    def _after_restore_begun(self, step: RestoreBegun, index: LogIndex) -> "MetaState":
+    def _after_restore_begun(self, step: RestoreBegun, index: LogIndex) -> MetaState:
         restore = Restore(*step, is_done=False)
         if step.path in self.databases:
             raise PathExists(f"the database {step.path} exists")
@@ -595,7 +595,7 @@ class MetaState:
             raise refusal
         return replace(self._with_incarnation(step.path, index), backups=self.backups.with_restore(step.path, restore))
 
-    def _after_restore_done(self, step: RestoreDone) -> "MetaState":
+    def _after_restore_done(self, step: RestoreDone) -> MetaState:
         """Return the state after a restore has finished: the database becomes visible, with its TTL and
         its tag keys.
         """
@@ -612,7 +612,7 @@ class MetaState:
             backups=self.backups.with_restore(step.path, restore._replace(is_done=True)),
         )
 
-    def _after_format(self, change: FormatChange) -> "MetaState":
+    def _after_format(self, change: FormatChange) -> MetaState:
         """Return the state with the cluster's format raised.
 
         Raises `MetadataRefused` if a node was added after the leader had asked all nodes whether they can read that
@@ -630,7 +630,7 @@ class MetaState:
         """A message about the first slot move that is not over, or None if there is none."""
         return f"move {self.moves.records[0].move.number} of slots is not over" if self.moves.records else None
 
-    def _after_membership(self, change: NewMembership, index: LogIndex) -> "MetaState":
+    def _after_membership(self, change: NewMembership, index: LogIndex) -> MetaState:
         membership, bootstrap = change
         if self.roster is not None:
             roster = self.roster.after_membership(membership, index)
@@ -644,7 +644,7 @@ class MetaState:
         bootstrap = replace(bootstrap, table=table)
         return replace(self, bootstrap=bootstrap, roster=Roster.bootstrapped(table))
 
-    def _after_plan(self, plan: Plan, incarnations: Named, index: LogIndex) -> "MetaState":
+    def _after_plan(self, plan: Plan, incarnations: Named, index: LogIndex) -> MetaState:
         match plan:
             case SetStorageGroupPlan(path):
                 refusal = self.database_error(path)
@@ -664,7 +664,7 @@ class MetaState:
             case _:
                 raise Unsupported(f"the meta group has no use for a plan of type {type(plan).__name__}")
 
-    def _with_incarnation(self, database: str, index: LogIndex) -> "MetaState":
+    def _with_incarnation(self, database: str, index: LogIndex) -> MetaState:
         """Return the state with an incarnation number for the database that the entry at `index` creates.
 
         A database that already exists keeps its incarnation. Nothing changes in a format without incarnations.
@@ -679,7 +679,7 @@ class MetaState:
             continuous_queries=self.continuous_queries.with_new_database(database),
         )
 
-    def _after_drop(self, dropped: Dropped) -> "MetaState":
+    def _after_drop(self, dropped: Dropped) -> MetaState:
         """Return the state after DROP DATABASE.
 
         From format 5 on, the state records that the data groups have yet to delete the data. A DROP of format 4 names
@@ -697,7 +697,7 @@ class MetaState:
             return state
         return replace(state, incarnations=state.incarnations.with_purge(dropped))
 
-    def without_database(self, path: str) -> "MetaState":
+    def without_database(self, path: str) -> MetaState:
         """Remove a database or an unfinished restore, with what belongs to it, such as its TTLs and tag keys.
 
         The slots of a spread (sharded) database, and the privileges granted on the path, remain.
@@ -713,7 +713,7 @@ class MetaState:
             tag_keys=self.tag_keys.without(path),
         )
 
-    def with_ttl(self, path: str, ttl_ms: int | None) -> "MetaState":
+    def with_ttl(self, path: str, ttl_ms: int | None) -> MetaState:
         """Set or remove the time to live of a database, of a device in one, or of a pattern that ends in `**`."""
         if path in self.databases:
             return replace(self, ttls=self.ttls.with_database_rule(path, ttl_ms))
@@ -799,7 +799,7 @@ class MetaState:
             "is free afterwards. If it takes long, run 'iotdb-cluster status'"
         )
 
-    def _after_start(self, identifier: NodeId, start: Start) -> "MetaState":
+    def _after_start(self, identifier: NodeId, start: Start) -> MetaState:
         starts = dict(self.starts)
         if self.node(identifier) is None:
             raise MetadataRefused(f"node {identifier} is not in the cluster")

@@ -1,11 +1,9 @@
 """Measures how long a node's event loop waits for the disk of its Raft log."""
 
 from collections.abc import Callable
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from iotdb_cluster.clock import Clock
-
-T = TypeVar("T")
 
 
 class Syncs(NamedTuple):
@@ -29,7 +27,7 @@ class SyncTimes:
         self._total_ms = 0
         self._longest_ms = 0
 
-    def measure(self, work: Callable[[], T], *, is_sync: bool = True) -> T:
+    def measure[T](self, work: Callable[[], T], *, is_sync: bool = True) -> T:
         """Run `work`, record its duration, and return its result.
 
         Work that is not a sync often needs no disk, so it counts only for the longest wait, not for the mean.

@@ -43,7 +43,7 @@ class RangeUnavailable(FileDamaged):
     """The error for a time range that none of the responding replicas can serve."""
 
     @classmethod
-    def of(cls, unknown: UnknownRange) -> "RangeUnavailable":
+    def of(cls, unknown: UnknownRange) -> RangeUnavailable:
         return cls(
             f"no replica can serve {unknown.database} from the timestamp {unknown.first} to {unknown.last} now. "
             "'iotdb-cluster status' says why, and what to do"

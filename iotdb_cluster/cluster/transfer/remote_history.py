@@ -66,7 +66,7 @@ class RemoteHistory:
     """True for the receiver's own store, whose files need no copy."""
 
     @classmethod
-    def of(cls, snapshot: bytes, ask: Ask) -> "RemoteHistory":
+    def of(cls, snapshot: bytes, ask: Ask) -> RemoteHistory:
         """Decode the bytes of `sendSnapshot` or `offerStore`. Raise `MalformedInput`."""
         image = decode_data_snapshot(snapshot)
         if not image.extension:
@@ -77,7 +77,7 @@ class RemoteHistory:
         return offer
 
     @classmethod
-    def paged(cls, data: bytes, ask: Ask) -> "RemoteHistory":
+    def paged(cls, data: bytes, ask: Ask) -> RemoteHistory:
         """Decode another replica's offer of its files for a copy, in the form that lists the files later, page by page.
 
         `data` is the marker `PAGED_OFFER` followed by an `OfferHead`, and `ask` fetches a page from the offering node.
@@ -109,7 +109,7 @@ class RemoteHistory:
         )
 
     @classmethod
-    def _whole(cls, image: DataSnapshot) -> "RemoteHistory":
+    def _whole(cls, image: DataSnapshot) -> RemoteHistory:
         """Decode a snapshot that lists all files itself and has no checksums."""
         # A node of 0.12.0 sends one if its manifest is from before format 9, until it has applied its meta log.
         # Delete when the minimum format is 13.
@@ -127,7 +127,7 @@ class RemoteHistory:
         manifest: Manifest,
         directory: str,
         checksums_of: Callable[[DatabaseContent], PeriodChecksums] | None = None,
-    ) -> "RemoteHistory":
+    ) -> RemoteHistory:
         """Return an offer for a manifest that is already in this process. It has no node."""
         history = OfferedHistory(manifest, checksums_of)
 

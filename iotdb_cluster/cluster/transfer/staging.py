@@ -59,7 +59,7 @@ class StagingArea:
                 continue
             try:
                 record = Manifest.decode(read_stored(self._disk, f"{self.directory}/{name}"))
-            except (Corruption, MalformedInput, UnknownVersion):
+            except Corruption, MalformedInput, UnknownVersion:
                 continue  # its files are fetched again
             databases = [replace(each, files=tuple(filter(self._is_complete, each.files))) for each in record.databases]
             yield replace(record, databases=tuple(databases))

@@ -32,7 +32,7 @@ def known_members(settings: Settings) -> tuple[SeedNode, ...]:
     """
     try:
         return parse_seed_nodes(Path(settings.data_dir, MEMBERS_FILE).read_text(encoding="utf-8").strip())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return settings.seeds
 
 
@@ -45,7 +45,7 @@ def has_run_here(settings: Settings, *, on_same_port: bool = False) -> bool:
     """
     try:
         identity = decode_identity(Path(settings.data_dir, IDENTITY_FILE).read_bytes())
-    except (OSError, ClusterError):
+    except OSError, ClusterError:
         return False
     if on_same_port and identity.address.meta_port != settings.local_meta_port:
         return False

@@ -3,7 +3,6 @@
 import struct
 from collections.abc import Callable
 from functools import lru_cache, partial
-from typing import TypeVar
 
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i32, i64, read_all, text
 from iotdb_cluster.protocol.payloads.scalars import encode_scalar, read_scalar
@@ -19,8 +18,6 @@ from iotdb_cluster.types.devices import (
 )
 from iotdb_cluster.types.filters import CompareOp, Scalar, ValueClass
 from iotdb_cluster.types.schema import DataType
-
-T = TypeVar("T")
 
 _VALUE_CLASSES = {bool: ValueClass.BOOLEAN, int: ValueClass.LONG, float: ValueClass.DOUBLE, bytes: ValueClass.BINARY}
 _CACHED_CHARACTERS = 1 << 20
@@ -43,7 +40,7 @@ def encode_scan(scan: DeviceScan) -> bytes:
     return b"".join(parts)
 
 
-def _optional(value: T | None, encode: Callable[[T], bytes]) -> bytes:
+def _optional[T](value: T | None, encode: Callable[[T], bytes]) -> bytes:
     return b"\0" if value is None else b"\1" + encode(value)
 
 

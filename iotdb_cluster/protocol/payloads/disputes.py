@@ -117,7 +117,7 @@ class ListedDigest:
     last: Annotated[int, 6]
 
     @classmethod
-    def of(cls, digest: RangeDigest) -> "ListedDigest":
+    def of(cls, digest: RangeDigest) -> ListedDigest:
         signed = digest.checksum - _MODULUS if 2 * digest.checksum >= _MODULUS else digest.checksum
         return cls(digest.device, digest.name, digest.points, signed, digest.first, digest.last)
 

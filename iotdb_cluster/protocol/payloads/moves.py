@@ -10,7 +10,6 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from itertools import groupby
-from typing import TypeVar
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i32, i64, pairs, read_all, text
@@ -29,8 +28,6 @@ from iotdb_cluster.topology.moves import (
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Slot
 from iotdb_cluster.types.plans import PlanKind
-
-T = TypeVar("T")
 
 _STEPS = {
     MoveStep.FENCE: 1,
@@ -247,7 +244,7 @@ def read_slots(reader: PayloadReader) -> tuple[Slot, ...]:
     return tuple(found)
 
 
-def _known(values: dict[int, T], key: int, what: str) -> T:
+def _known[T](values: dict[int, T], key: int, what: str) -> T:
     try:
         return values[key]
     except KeyError:

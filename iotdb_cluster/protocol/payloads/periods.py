@@ -8,7 +8,7 @@ import struct
 from dataclasses import dataclass
 from enum import IntEnum
 from functools import partial
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.reader import read_all
@@ -18,8 +18,6 @@ from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.spans import SPANS_MAX, MarkedSpan
 from iotdb_cluster.types.unknown_ranges import UnknownRange
-
-R = TypeVar("R")
 
 PAGED_OFFER = b"periods\n"
 """The prefix of a data snapshot's extension if an `OfferHead` follows. Otherwise the extension is a whole manifest."""
@@ -115,7 +113,7 @@ class ListedPeriod:
     """For a move: a digest of the period's files and of the deletions that affect them."""
 
     @classmethod
-    def of(cls, summary: PeriodSummary) -> "ListedPeriod":
+    def of(cls, summary: PeriodSummary) -> ListedPeriod:
         known = summary.checksum
         packed = b"" if known is None else _CHECKSUM.pack(known.points, known.total)
         return cls(summary.first, summary.last, summary.size, packed, summary.key)
@@ -187,6 +185,6 @@ class PresentPage:
     periods: Annotated[tuple[ListedPeriod, ...], 3]
 
 
-def decode_message(message_class: type[R], data: bytes) -> R:
+def decode_message[R](message_class: type[R], data: bytes) -> R:
     """Decode a record of this class that takes up all of `data`. Raises `MalformedInput`."""
     return read_all(partial(read_record, message_class), message_class.__name__, data)

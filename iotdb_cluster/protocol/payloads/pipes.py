@@ -103,7 +103,7 @@ def _read_digest_list(reader: PayloadReader, count: int) -> tuple[RangeDigest, .
     checksums = np.frombuffer(reader.take(_CHECKSUM.itemsize * count), _CHECKSUM).tolist()
     arrays = PackedArrays(reader.blob(), 3)
     points, firsts, lasts = (arrays.unpack(place, count).tolist() for place in range(3))
-    return tuple(map(RangeDigest, devices, names, points, checksums, firsts, lasts))
+    return tuple(map(RangeDigest, devices, names, points, checksums, firsts, lasts, strict=False))
 
 
 def encode_expired(times: ExpiredTimes) -> bytes:

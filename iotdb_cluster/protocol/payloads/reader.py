@@ -5,7 +5,6 @@ import struct
 from collections.abc import Callable, Collection, Sequence
 from enum import IntEnum
 from itertools import chain
-from typing import TypeVar
 
 from iotdb_cluster.errors import MalformedInput
 
@@ -17,9 +16,6 @@ _F64 = struct.Struct(">d")
 _NAN_F32 = bytes.fromhex("7fc00000")
 _NAN_F64 = bytes.fromhex("7ff8000000000000")
 _NULL = _I32.pack(-1)
-
-T = TypeVar("T")
-Ordinal = TypeVar("Ordinal", bound=IntEnum)
 
 
 class PayloadReader:
@@ -87,7 +83,7 @@ class PayloadReader:
         """Read one byte. As in IoTDB 0.10, every value except 1 is false."""
         return self.u8() == 1
 
-    def ordinal(self, enum: type[Ordinal], number: int) -> Ordinal:
+    def ordinal[Ordinal: IntEnum](self, enum: type[Ordinal], number: int) -> Ordinal:
         try:
             return enum(number)
         except ValueError:
@@ -100,7 +96,7 @@ class PayloadReader:
             raise MalformedInput(f"{self.what}: {count} elements in {self.end - self.at} bytes at {self.at}")
         return count
 
-    def each(self, read: Callable[[], T], least_bytes: int) -> tuple[T, ...]:
+    def each[T](self, read: Callable[[], T], least_bytes: int) -> tuple[T, ...]:
         """Read an i32 count, then the elements."""
         return tuple([read() for _ in range(self.count(least_bytes))])
 
@@ -109,7 +105,7 @@ class PayloadReader:
         numbers = self.i32s(2 * self.count(8))
         return list(zip(numbers[::2], numbers[1::2], strict=True))
 
-    def parsed(self, parse: Callable[[bytes, int], tuple[T, int]]) -> T:
+    def parsed[T](self, parse: Callable[[bytes, int], tuple[T, int]]) -> T:
         """Let `parse(data, offset)` read a value. `parse` returns the value and the offset after it."""
         value, self.at = parse(self.data, self.at)
         return value
@@ -179,7 +175,7 @@ class PayloadReader:
             raise MalformedInput(f"{self.what}: {self.end - self.at} bytes after its end at {self.at}")
 
 
-def read_all(read: Callable[[PayloadReader], T], what: str, data: bytes) -> T:
+def read_all[T](read: Callable[[PayloadReader], T], what: str, data: bytes) -> T:
     """Read a value that must take up all of `data`."""
     reader = PayloadReader(data, what)
     value = read(reader)
@@ -216,7 +212,7 @@ def text(value: str) -> bytes:
     return _I32.pack(len(data)) + data
 
 
-def each(values: Collection[T], encode: Callable[[T], bytes]) -> bytes:
+def each[T](values: Collection[T], encode: Callable[[T], bytes]) -> bytes:
     """Encode an i32 count, and then each value."""
     return i32(len(values)) + b"".join(map(encode, values))
 

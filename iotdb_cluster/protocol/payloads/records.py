@@ -17,15 +17,13 @@ from dataclasses import MISSING, fields, is_dataclass
 from enum import IntEnum
 from functools import cache
 from types import SimpleNamespace
-from typing import Any, NamedTuple, TypeVar, cast, get_args, get_origin, get_type_hints
+from typing import Any, NamedTuple, cast, get_args, get_origin, get_type_hints
 
 from iotdb_cluster.protocol.payloads.reader import PayloadReader
 from iotdb_cluster.protocol.wire.binary_walk import BinaryWalk
 from iotdb_cluster.protocol.wire.binary_writers import writer_of
 from iotdb_cluster.protocol.wire.idl import Field, FieldType, Kind, Struct
 from iotdb_cluster.protocol.wire.limits import Limits
-
-R = TypeVar("R")
 
 _PLAIN_TYPES = {
     bool: FieldType(Kind.BOOL),
@@ -51,7 +49,7 @@ def encode_record(record: object) -> bytes:
     return b"".join(parts)
 
 
-def read_record(record_class: type[R], reader: PayloadReader) -> R:
+def read_record[R](record_class: type[R], reader: PayloadReader) -> R:
     """Read one record of this class. Raises `MalformedInput`."""
     # Each element takes at least a byte, so the size of the payload bounds the work.
     walk = BinaryWalk(reader.data, reader.at, Limits(elements=reader.left))
@@ -60,7 +58,7 @@ def read_record(record_class: type[R], reader: PayloadReader) -> R:
     return record
 
 
-def read_records(record_class: type[R], reader: PayloadReader) -> tuple[R, ...]:
+def read_records[R](record_class: type[R], reader: PayloadReader) -> tuple[R, ...]:
     """Read an i32 count, and then that many records."""
     return reader.each(lambda: read_record(record_class, reader), 1)
 

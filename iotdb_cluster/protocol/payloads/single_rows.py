@@ -7,14 +7,11 @@ timestamp and the values: the slots and incarnations that it names, and its meas
 import struct
 from collections.abc import Callable, Sequence
 from functools import lru_cache
-from typing import TypeVar
 
 from iotdb_cluster.protocol.payloads.cell_lists import ALIGNMENT
 from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.plans import PlanKind
 from iotdb_cluster.types.schema import DataType
-
-V = TypeVar("V")
 
 UNREADABLE = (ValueError, IndexError, struct.error)
 """The errors with which the functions of this module give up. `decode_plan` says what is wrong, if anything is."""
@@ -66,7 +63,7 @@ def split_row(plan: bytes) -> tuple[bytes, str, int, int] | None:
     return plan[:at] + plan[heads_at:end], plan[at + 20 : heads_at].decode(), _BLOCK_TIME(plan, time_at)[0], time_at + 8
 
 
-def read_texts(plan: bytes, at: int, converters: Sequence[Callable[[str], V]]) -> tuple[V, ...]:
+def read_texts[V](plan: bytes, at: int, converters: Sequence[Callable[[str], V]]) -> tuple[V, ...]:
     """Read and convert the strings with which an INSERT ends, one for each converter. Raises one of `UNREADABLE`."""
     values = []
     for convert in converters:

@@ -91,10 +91,10 @@ class Connection:
     Other callers would take a note for a bad response.
     """
     closing: bool = False
-    _on_close: list[Callable[["Connection"], None]] = field(default_factory=list)
+    _on_close: list[Callable[[Connection], None]] = field(default_factory=list)
     _is_answering: bool = False
 
-    def add_close_callback(self, callback: "Callable[[Connection], None]") -> None:
+    def add_close_callback(self, callback: Callable[[Connection], None]) -> None:
         """Call `callback(connection)` in the connection's thread when it ends. Adding it twice has no effect."""
         if callback not in self._on_close:
             self._on_close.append(callback)
@@ -220,7 +220,7 @@ class Connection:
         try:
             while (message := messages.read(ends_at_s)) is None and time.monotonic() < ends_at_s:
                 time.sleep(LATE_CALL_POLL_S)
-        except (MessageRefused, BlockingIOError):
+        except MessageRefused, BlockingIOError:
             return
         if message is not None:
             self._send_last(messages, self.dispatcher.refuse_last_call(message, NoLeader(STOPPING)))

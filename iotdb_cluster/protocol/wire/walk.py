@@ -8,14 +8,12 @@ import struct
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Iterator
 from functools import partial
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.wire.header import Header
 from iotdb_cluster.protocol.wire.idl import FieldType, Kind, Struct
 from iotdb_cluster.protocol.wire.limits import Limits
-
-T = TypeVar("T")
 
 METHOD_NAME_BYTES = 256
 """The maximum length of a method's name. Refusals repeat the name, so it must be short."""
@@ -208,7 +206,7 @@ class Walk(ABC):
         else:
             yield from self.retried(lambda: self._number(kind))
 
-    def retried(self, read: Callable[[], T]) -> Generator[Truncated, None, T]:
+    def retried[T](self, read: Callable[[], T]) -> Generator[Truncated, None, T]:
         """Return the result of `read`. While it needs more bytes than `data` has, yield the error and try again."""
         at = self.at
         while True:

@@ -9,7 +9,6 @@ files only when all tiles are written. See docs/internals/storage.md, "Ordering 
 from collections.abc import Callable
 from contextlib import suppress
 from math import inf
-from typing import TypeVar
 
 import structlog
 
@@ -34,7 +33,6 @@ from iotdb_cluster.types.ttl_rules import expired_for, rule_for
 
 log = structlog.get_logger()
 
-T = TypeVar("T")
 
 IDLE_MS = 10_000
 
@@ -236,7 +234,7 @@ class OrderingKeeper:
         with suppress(JobFailed):
             await self._in_turn(job.finish)
 
-    async def _in_turn(self, work: Callable[[], T]) -> T:
+    async def _in_turn[T](self, work: Callable[[], T]) -> T:
         result = self._context.runtime.run_in_turn(work)
         while not result.done:
             await pause(Deadline.after(self._context.clock, POLL_MS), result)

@@ -43,5 +43,5 @@ class SeenMembers:
         try:
             rows = json.loads(self._file.read_bytes())[-SEEN_MAX_COUNT:]
             return tuple(Node(str(ip), int(meta), NodeId(int(number)), int(data)) for ip, meta, number, data in rows)
-        except (OSError, ValueError, TypeError, KeyError, OverflowError, RecursionError):
+        except OSError, ValueError, TypeError, KeyError, OverflowError, RecursionError:
             return ()

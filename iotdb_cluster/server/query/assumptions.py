@@ -111,7 +111,7 @@ class Assumptions:
     def add_steps(self, path: str, argument: Expression, steps: LargestSteps) -> None:
         """Record the largest steps of a counter in some windows. The fall and the rise may be in different ones."""
         known = self._largest.get((path, argument), LargestSteps())
-        largest = self._largest[path, argument] = LargestSteps(*map(max, known, steps))
+        largest = self._largest[path, argument] = LargestSteps(*map(max, known, steps, strict=True))
         if largest.are_implausible:
             self._implausible.add(path)
 

@@ -1,8 +1,6 @@
 """The caches that the queries of one node share. They pay off because clients repeat their statements."""
 
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 class QueryCaches:
@@ -11,7 +9,7 @@ class QueryCaches:
     def __init__(self) -> None:
         self._caches: dict[type, Any] = {}
 
-    def of(self, kind: type[T]) -> T:
+    def of[T](self, kind: type[T]) -> T:
         """Return the cache of the given class, and create it on first use. Any thread may call this."""
         found: T | None = self._caches.get(kind)
         if found is None:

@@ -3,7 +3,6 @@
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, field, replace
 from itertools import count
-from typing import TypeVar
 
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.readers import Readers
@@ -19,9 +18,6 @@ from iotdb_cluster.server.query.remote.calls import FragmentCalls, ReadRequest
 from iotdb_cluster.types.helpers.sizes import KIB, MIB
 from iotdb_cluster.types.identity import GroupId, Node
 from iotdb_cluster.types.precision import Precision
-
-T = TypeVar("T")
-Request = TypeVar("Request", bound=ReadRequest)
 
 _APACHE_FRAME_BYTES = 16_384_000
 """The largest frame that Apache's Thrift libraries accept by default."""
@@ -69,7 +65,7 @@ class NodeParts:
         """Return the wall-clock time as a timestamp in the cluster's precision."""
         return self.precision.from_ns(self.context.clock.wall_ns())
 
-    async def ask_remote_member(
+    async def ask_remote_member[Request: ReadRequest, T](
         self, call: Callable[[Node, Request], Awaitable[T]], request: Request, context: QueryContext
     ) -> tuple[Node, T]:
         """Send a request to a member of its data group on another node. Return that member and its response.
@@ -91,7 +87,7 @@ class NodeParts:
         context.check()
         return found
 
-    async def _ask_until_admitted(
+    async def _ask_until_admitted[T](
         self, group: GroupId, ask: Callable[[Node, int], Awaitable[T]], context: QueryContext
     ) -> T:
         """Send a request to any member of a group, and retry on overload if the query has already produced rows.

@@ -50,14 +50,14 @@ class Never:
 class AllOf:
     """A conjunction (AND): true if all terms are true."""
 
-    terms: tuple["Predicate", ...]
+    terms: tuple[Predicate, ...]
 
 
 @value
 class AnyOf:
     """A disjunction (OR): true if at least one term is true."""
 
-    terms: tuple["Predicate", ...]
+    terms: tuple[Predicate, ...]
 
 
 Predicate = TimeTest | ValueTest | Never | AllOf | AnyOf
@@ -179,7 +179,7 @@ def _filters(condition: Predicate) -> dict[int | None, Filter]:
     return {key: _balanced(filters.Or, own) for key, own in parts.items() if len(own) == len(terms)}
 
 
-def _balanced(join: type[filters.And] | type[filters.Or], parts: Sequence[Filter]) -> Filter:
+def _balanced(join: type[filters.And | filters.Or], parts: Sequence[Filter]) -> Filter:
     """Join filters with AND or OR in a balanced binary tree.
 
     Functions that process filters are recursive, so depth matters.

@@ -29,7 +29,7 @@ class Writer(NamedTuple):
     identity: bytes
 
     @classmethod
-    def unproven(cls, user: str) -> "Writer":
+    def unproven(cls, user: str) -> Writer:
         """Return the writer for a failed login. Its entries are visible only to users who may see all entries."""
         return cls(user, _UNPROVEN)
 

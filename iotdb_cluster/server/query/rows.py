@@ -40,23 +40,23 @@ class Rows:
         """Return the approximate size in memory."""
         return self.times.nbytes + sum(map(_size_of, self.columns))
 
-    def slice(self, low: int, high: int) -> "Rows":
+    def slice(self, low: int, high: int) -> Rows:
         """Return the rows from `low` up to but not including `high`, without copying."""
         if low == 0 and high >= len(self.times):
             return self
         return Rows(self.times[low:high], tuple([column.slice(low, high) for column in self.columns]))
 
-    def where(self, keep: Mask) -> "Rows":
+    def where(self, keep: Mask) -> Rows:
         """Return the rows at which `keep` is true."""
         if keep.all():
             return self
         return Rows(self.times[keep], tuple([column.where(keep) for column in self.columns]))
 
-    def take(self, places: NDArray[np.intp]) -> "Rows":
+    def take(self, places: NDArray[np.intp]) -> Rows:
         """Return the rows at these positions, in this order."""
         return Rows(self.times[places], tuple([column.where(places) for column in self.columns]))
 
-    def select(self, positions: Sequence[int]) -> "Rows":
+    def select(self, positions: Sequence[int]) -> Rows:
         """Return the same rows with only the columns at `positions`, in this order."""
         return Rows(self.times, tuple([self.columns[position] for position in positions]))
 
@@ -83,7 +83,7 @@ class RowsByDevice:
     def counts(self) -> NDArray[np.int64]:
         return np.diff(self.ends, prepend=0)
 
-    def where(self, keep: Mask) -> "RowsByDevice":
+    def where(self, keep: Mask) -> RowsByDevice:
         """Return the rows at which `keep` is true."""
         if keep.all():
             return self

@@ -65,5 +65,5 @@ class Unmatched(NamedTuple):
     """True if a column of the query has this name."""
 
     @classmethod
-    def of_name(cls, *patterns: str) -> "Unmatched":
+    def of_name(cls, *patterns: str) -> Unmatched:
         return cls(patterns, not is_wildcard(split_series(patterns[0])[1]))

@@ -47,7 +47,7 @@ class RegionPlan(NamedTuple):
     def is_for_dropped(self, state: MetaState) -> bool:
         return self.incarnation not in (None, state.incarnation_of(self.database))
 
-    def by_group(self, table: PartitionTable) -> list[tuple[GroupId, "RegionPlan"]]:
+    def by_group(self, table: PartitionTable) -> list[tuple[GroupId, RegionPlan]]:
         regions = table.regions_of(self.database)
         if not table.slot_map.is_spread(self.database):
             return [(regions[0].group, self)]

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar, assert_never
+from typing import assert_never
 
 import numpy as np
 
@@ -60,8 +60,6 @@ from iotdb_cluster.types.plans import (
 from iotdb_cluster.types.spans import ALL_TIMES
 from iotdb_cluster.types.ttl_rules import expired_for
 from iotdb_cluster.types.write_rules import RESULT_WRITES
-
-_Plan = TypeVar("_Plan", BlockPlan, ChangePropertiesPlan)
 
 _AUDITED = {RenameAction.DELETE: "DeleteRenamed", RenameAction.DROP: "DropRenamed"}
 
@@ -223,7 +221,7 @@ def _expired_rows(block: Block, errors: Sequence[RequestError]) -> Iterator[Devi
         yield rows_of(block).where(np.isin(np.arange(block.rows), positions))
 
 
-def _decoded(data: bytes, kind: type[_Plan]) -> _Plan:
+def _decoded[Plan: (BlockPlan, ChangePropertiesPlan)](data: bytes, kind: type[Plan]) -> Plan:
     plan = decode_plan(data)
     if not isinstance(plan, kind):
         raise MalformedInput(f"this step of a rename needs a {kind.__name__}")

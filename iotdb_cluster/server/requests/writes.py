@@ -85,14 +85,14 @@ class Writes:
         self._to_regions = partial(to_regions, cluster, group_client)
 
     @cached_property
-    def plain(self) -> "Writes":
+    def plain(self) -> Writes:
         """The variant of this object for clients of IoTDB 0.10, which does not shard new databases by default.
 
         Such clients may hash the name of a database to a slot, and expect to find all its data there.
         """
         return Writes(self._context, self._cluster, self._group_client, spreads=False)
 
-    def of(self, session: Session) -> "Writes":
+    def of(self, session: Session) -> Writes:
         return self.plain if session.rules.is_strict else self
 
     async def execute(self, kind: int, path: str, plan: bytes, deadline: Deadline) -> None:

@@ -1,7 +1,7 @@
 """The handlers that the client interface of IoTDB 0.10 and the current one share. Only their status structs differ."""
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.rpc.dispatch import PartsRefused, UncountedRefusal
@@ -16,7 +16,6 @@ from iotdb_cluster.types.messages.wording import warning_text
 from iotdb_cluster.types.paths import stored_path
 from iotdb_cluster.types.status.refused_writes import is_listed
 
-Status = TypeVar("Status")
 RowHandler = Callable[[Any, Session], Awaitable[Any]]
 
 
@@ -24,7 +23,7 @@ def stored(given: Sequence[str]) -> tuple[str, ...]:
     return tuple(map(stored_path, given))
 
 
-class ClientCalls(Generic[Status]):
+class ClientCalls[Status]:
     def __init__(self, clients: Clients, success: Status, done: Status, saying: Callable[..., Status]) -> None:
         """Set up the handlers with the statuses of one interface.
 

@@ -6,7 +6,7 @@ The package `protocol.wire` has already checked the fields of the structs that a
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from enum import IntEnum
-from typing import Any, TypeVar
+from typing import Any
 
 from iotdb_cluster.cluster.raft.messages import (
     Answer,
@@ -32,8 +32,6 @@ from iotdb_cluster.types.history import CommittedHistory, decode_history, encode
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, EntryId, GroupId, Node, NodeId
 from iotdb_cluster.types.status.links import DiskSpeed, Links, Reluctance, SeriesLoad
 
-E = TypeVar("E", bound=IntEnum)
-
 TERM_MAX = 2**62
 """The largest Raft term that is accepted.
 
@@ -48,7 +46,7 @@ def group_of(header: structs.Node | None) -> GroupId:
     return META_GROUP if header is None else GroupId(header.nodeIdentifier)
 
 
-def ordinal(kind: type[E], number: int, what: str) -> E:
+def ordinal[E: IntEnum](kind: type[E], number: int, what: str) -> E:
     """Return the enum member with this number. Raises `MalformedInput` if there is none."""
     try:
         return kind(number)

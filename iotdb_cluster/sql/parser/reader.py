@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import tzinfo
-from typing import NamedTuple, NoReturn, TypeVar
+from typing import NamedTuple, NoReturn
 
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.sql import v2020
@@ -25,8 +25,6 @@ from iotdb_cluster.sql.tokens import Token, split
 from iotdb_cluster.types.paths import MAX_LEVELS, ROOT, node_of, nodes_of
 from iotdb_cluster.types.patterns import WILDCARDS
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
-
-T = TypeVar("T")
 
 GREATEST_INT32 = 2**31 - 1
 NO_QUOTES = "write a time without quotes"
@@ -133,7 +131,7 @@ class Reader:
         """Skip one of these words or signs and return it; raises an error if another one comes next."""
         return next((word for word in words if self.accept(word)), None) or self.refuse()
 
-    def list_of(self, item: Callable[["Reader"], T]) -> tuple[T, ...]:
+    def list_of[T](self, item: Callable[[Reader], T]) -> tuple[T, ...]:
         """Parse one or more items with commas between them."""
         found = [item(self)]
         while self.accept(","):

@@ -149,7 +149,7 @@ def _rows_of_devices(ends: Ends, places: Positions) -> tuple[Positions, Ends]:
     return ranges(ends[places] - counts, counts), counts.cumsum(dtype=ENDS)
 
 
-def _source_of(blocks: Sequence[Block]) -> "_NumberSource | _CellSource | _RowSource":
+def _source_of(blocks: Sequence[Block]) -> _NumberSource | _CellSource | _RowSource:
     if blocks[0].is_sparse:
         return _CellSource(blocks)
     numbers = [block.columns for block in blocks if type(block.columns) is NumberColumns]

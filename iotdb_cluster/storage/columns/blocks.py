@@ -126,7 +126,7 @@ class DeviceRows:
         """The first row and the end of the rows of the device at this position."""
         return int(self.ends[place - 1]) if place else 0, int(self.ends[place])
 
-    def where(self, keep: Mask) -> "DeviceRows":
+    def where(self, keep: Mask) -> DeviceRows:
         """The rows for which `keep` is true, without devices that have no row left."""
         if keep.all():
             return self
@@ -137,13 +137,13 @@ class DeviceRows:
         columns = own.where(keep) if isinstance(own, SparseColumns) else {key: own[key].where(keep) for key in own}
         return DeviceRows(devices, kept[has_rows], self.times[keep], columns)
 
-    def slice(self, low: int, high: int) -> "DeviceRows":
+    def slice(self, low: int, high: int) -> DeviceRows:
         """Rows `low` to `high`, at least one, without copying."""
         first, last = np.searchsorted(self.ends, (low, high - 1), "right").tolist()
         ends = np.minimum(self.ends[first : last + 1], high) - np.int32(low)
         return DeviceRows(self.devices[first : last + 1], ends, self.times[low:high], _sliced(self.columns, low, high))
 
-    def of_devices(self, first: int, end: int) -> "DeviceRows":
+    def of_devices(self, first: int, end: int) -> DeviceRows:
         """Return the rows of the devices from position `first` up to `end`, which must include at least one device.
 
         `NumberArrays` are copied and keep their class, because for a few rows an array per column would cost more than
@@ -157,7 +157,7 @@ class DeviceRows:
         # A view of the times would keep the whole entry in memory, beside the copies of its values.
         return DeviceRows(self.devices[first:end], self.ends[first:end] - low, self.times[low:high].copy(), columns)
 
-    def with_values(self) -> "DeviceRows":
+    def with_values(self) -> DeviceRows:
         """Drop rows without any value, and columns without any value."""
         rows, own = self.where(self.has_value()), self.columns
         if isinstance(own, SparseColumns):
@@ -431,7 +431,7 @@ class MergedOrder:
             }
         return DeviceRows(self.devices[first : last + 1], ends, times, columns)
 
-    def _excerpt(self, taken: Positions) -> "tuple[list[_RowRange], Positions]":
+    def _excerpt(self, taken: Positions) -> tuple[list[_RowRange], Positions]:
         """Return the row range of each input that spans the rows `taken`, and the new positions of those rows.
 
         `taken` counts through all concatenated inputs. The new positions count through the concatenated ranges.
@@ -447,7 +447,7 @@ class MergedOrder:
         shifts: Positions = np.cumsum(lengths, dtype=np.intp) - lengths - begins
         return self._row_ranges(begins, ends), taken + shifts[parts]
 
-    def _row_ranges(self, begins: Positions, ends: Positions) -> "list[_RowRange]":
+    def _row_ranges(self, begins: Positions, ends: Positions) -> list[_RowRange]:
         """Convert each input's range of rows from positions in the concatenated inputs to a `_RowRange`.
 
         Empty ranges are left out.
@@ -456,7 +456,7 @@ class MergedOrder:
         starts = self._starts[used]
         return list(zip(used.tolist(), (begins[used] - starts).tolist(), (ends[used] - starts).tolist(), strict=True))
 
-    def _pieces(self, row_ranges: "Iterable[_RowRange]") -> "list[_ColumnSlice]":
+    def _pieces(self, row_ranges: Iterable[_RowRange]) -> list[_ColumnSlice]:
         pieces: list[_ColumnSlice] = []
         for at, low, high in row_ranges:
             columns = self._parts[at].columns

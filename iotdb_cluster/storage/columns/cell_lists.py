@@ -53,14 +53,14 @@ class CellArrays:
     """The bytes of all texts."""
 
     @classmethod
-    def of(cls, cells: CellList) -> "CellArrays":
+    def of(cls, cells: CellList) -> CellArrays:
         """View the bytes of a `CellList` as arrays, without copying them."""
         ends, name_of = np.frombuffer(cells.ends, np.int32), np.frombuffer(cells.name_of, np.int32)
         kind_of, bits = np.frombuffer(cells.kind_of, np.uint8), np.frombuffer(cells.values, np.int64)
         return cls(cells.names, cells.special_kinds, ends, name_of, kind_of, bits, cells.texts)
 
     @classmethod
-    def joined(cls, parts: Sequence["CellArrays"]) -> "CellArrays":
+    def joined(cls, parts: Sequence[CellArrays]) -> CellArrays:
         """Concatenate the rows of several `CellArrays`, and renumber their measurements and types to match."""
         if len(parts) == 1:
             return parts[0]
@@ -145,7 +145,7 @@ class CellArrays:
         starts: Positions = sizes.cumsum() - sizes
         return starts
 
-    def chosen(self, positions: Positions, counts: Positions) -> "CellArrays":
+    def chosen(self, positions: Positions, counts: Positions) -> CellArrays:
         """Select the values at `positions`, and form rows of which row i has `counts[i]` values.
 
         Measurements that lose all their values are left out.

@@ -75,7 +75,7 @@ def _sparse_digests(
         np.minimum.at(firsts, series_of, rows.times[cells.rows])
         np.maximum.at(lasts, series_of, rows.times[cells.rows])
         numbers = [each.tolist() for each in (np.bincount(series_of), sums, firsts, lasts)]
-        yield from map(RangeDigest, map(rows.devices.__getitem__, places), names, *numbers)
+        yield from map(RangeDigest, map(rows.devices.__getitem__, places), names, *numbers, strict=False)
     if not by_series:
         times = rows.times[rows.ends - rows.counts], rows.times[rows.ends - 1]
         yield from _digests(rows.devices, WHOLE_DEVICE, (device_counts, device_sums, *times))

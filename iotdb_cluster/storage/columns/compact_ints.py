@@ -17,7 +17,7 @@ class CompactInts:
     differences: NDArray[np.unsignedinteger[Any]]
 
     @classmethod
-    def of(cls, numbers: Times) -> "CompactInts":
+    def of(cls, numbers: Times) -> CompactInts:
         """Create a compact copy of `numbers`, which must not be empty."""
         least = numbers.min()
         # The difference of two times may exceed int64, but not uint64.

@@ -60,7 +60,7 @@ class DevicePage:
     def device_of_rows(self) -> NDArray[np.intp]:
         return np.arange(len(self.counts)).repeat(self.counts)
 
-    def between(self, first: int, last: int) -> "DevicePage":
+    def between(self, first: int, last: int) -> DevicePage:
         """Return the rows from one time to another, both included, as a page that has no further rows."""
         is_kept = (first <= self.times) & (self.times <= last)
         if is_kept.all():

@@ -48,7 +48,7 @@ class RunStatistics(NamedTuple):
         greatest = self.partials.get("greatest")
         return self.runs[:0] if greatest is None or greatest.dtype.kind != "f" else np.flatnonzero(np.isnan(greatest))
 
-    def where(self, kept: Positions | Mask) -> "RunStatistics":
+    def where(self, kept: Positions | Mask) -> RunStatistics:
         partials = {name: values[kept] for name, values in self.partials.items()}
         return RunStatistics(self.runs[kept], self.counts[kept], self.first[kept], self.last[kept], partials)
 

@@ -27,7 +27,7 @@ class Point(NamedTuple):
     rest_ns: int
     value: object
 
-    def collides_with(self, other: "Point") -> bool:
+    def collides_with(self, other: Point) -> bool:
         return self.rest_ns != other.rest_ns and are_different(self.value, other.value)
 
 

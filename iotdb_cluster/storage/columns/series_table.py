@@ -27,14 +27,14 @@ class SeriesTable:
     key_of: Positions
 
     @classmethod
-    def of_column(cls, devices: Sequence[str], key: ColumnKey) -> "SeriesTable":
+    def of_column(cls, devices: Sequence[str], key: ColumnKey) -> SeriesTable:
         """Create a table with one series per device, all with the measurement and type `key`."""
         return cls(devices, [key], np.arange(len(devices)), np.zeros(len(devices), np.int64))
 
     def __len__(self) -> int:
         return len(self.key_of)
 
-    def take(self, positions: Positions) -> "SeriesTable":
+    def take(self, positions: Positions) -> SeriesTable:
         """Return a table of the series at some positions, without the devices and columns that they do not use."""
         devices, device_of = np.unique(self.device_of[positions], return_inverse=True)
         keys, key_of = np.unique(self.key_of[positions], return_inverse=True)

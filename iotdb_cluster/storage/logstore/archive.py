@@ -43,7 +43,7 @@ class EntryRun:
     prev: EntryId
     entries: Sequence[Entry]
 
-    def starting_at(self, index: LogIndex) -> "EntryRun":
+    def starting_at(self, index: LogIndex) -> EntryRun:
         skipped = index - self.prev.index - 1
         return self if skipped == 0 else EntryRun(self.entries[skipped - 1].id, self.entries[skipped:])
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TypeVar
 
 from iotdb_cluster.errors import Corruption
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, IdentityStore
@@ -12,8 +11,6 @@ from iotdb_cluster.storage.logstore.snapshots import META_SNAPSHOT_FILE, MetaSna
 from iotdb_cluster.types.damage import may_exist, read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.identity import META_GROUP
-
-_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -59,7 +56,7 @@ def check_directory(disk: Disk, directory: str = "raft") -> list[Finding]:
     return sorted(set(findings))
 
 
-def _attempt(findings: list[Finding], read: Callable[[], _T]) -> _T | None:
+def _attempt[T](findings: list[Finding], read: Callable[[], T]) -> T | None:
     """Return the result of `read`. If it raises `Corruption`, add a finding and return None."""
     try:
         return read()

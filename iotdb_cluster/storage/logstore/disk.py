@@ -57,7 +57,7 @@ def _status_of(path: Path) -> os.stat_result | None:
     """
     try:
         return os.stat(path)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
 
 

@@ -16,7 +16,6 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from time import perf_counter
-from typing import TypeVar
 
 import structlog
 
@@ -55,7 +54,6 @@ from iotdb_cluster.types.identity import EntryId, GroupId, HardState, LeftMark, 
 from iotdb_cluster.types.membership import Membership
 
 _log = structlog.get_logger(__name__)
-_T = TypeVar("_T")
 _BASES_BYTES = 1024
 """The bytes that a segment must allow for each group's base: its term, vote and snapshot point."""
 
@@ -335,7 +333,7 @@ class Journal:
     def _path(self, sequence: int) -> str:
         return f"{self._directory}/{segment_name(sequence)}"
 
-    def _guarded(self, action: Callable[[], _T]) -> _T:
+    def _guarded[T](self, action: Callable[[], T]) -> T:
         """Run `action`, which touches the disk. After a failure the journal stays unusable."""
         if self._failed:
             raise StorageFailure("write", self._directory, "the log failed before or is closed")

@@ -50,7 +50,7 @@ class ChangedRanges:
         """True if the meta group knows all changes at times up to `until`."""
         return self.is_recording and all(span.first > until for span in (*self.backlog.taken, *self.backlog.waiting))
 
-    def after_take(self, number: int) -> "ChangedRanges":
+    def after_take(self, number: int) -> ChangedRanges:
         """Return the state after the round `number` of reporting changes to the meta group has ended.
 
         The ranges of that round (`taken`) are forgotten, and those that changed meanwhile (`waiting`) are reported
@@ -63,7 +63,7 @@ class ChangedRanges:
         backlog = self.backlog if self.is_recording else Backlog(waiting=(ALL_TIMES,))
         return ChangedRanges(backlog.after_step(ALL_TIMES.last + 1, takes=True))
 
-    def with_moved(self, moved: "ChangedRanges") -> "ChangedRanges":
+    def with_moved(self, moved: ChangedRanges) -> ChangedRanges:
         """Return these changed ranges together with `moved`, those of a shard of the database that has moved here.
 
         If only one of the two sides was recording changes, anything may have changed.
@@ -76,15 +76,15 @@ class ChangedRanges:
         backlog = self.backlog._replace(round=self.backlog.round or moved.backlog.round)
         return ChangedRanges(backlog.with_changes(spans))
 
-    def after_change(self, *spans: MarkedSpan) -> "ChangedRanges":
+    def after_change(self, *spans: MarkedSpan) -> ChangedRanges:
         return ChangedRanges(self.backlog.with_changes(spans)) if self.is_recording else self
 
-    def after_row(self, time: int) -> "ChangedRanges":
+    def after_row(self, time: int) -> ChangedRanges:
         if any(first <= time <= last and not deleted for first, last, deleted in reversed(self.backlog.waiting)):
             return self
         return self.after_change(MarkedSpan(time, min(time + _NEAR, ALL_TIMES.last)))
 
-    def after_rows(self, times: Times) -> "ChangedRanges":
+    def after_rows(self, times: Times) -> ChangedRanges:
         first, last = int(times.min()), int(times.max())
         if last - first <= _NEAR:
             return self.after_change(MarkedSpan(first, last))
@@ -93,4 +93,4 @@ class ChangedRanges:
         cuts = np.sort(np.argsort(gaps, kind="stable")[-_GAPS_MAX:])
         firsts = [first, *times[cuts + 1].tolist()]
         lasts = [*times[cuts].tolist(), last]
-        return self.after_change(*map(MarkedSpan, firsts, lasts))
+        return self.after_change(*map(MarkedSpan, firsts, lasts, strict=True))

@@ -44,7 +44,7 @@ class DeviceExpiry:
         """The times up to which points have expired: that of the database, and those of devices with their own TTL."""
         return frozenset([database_until, *self.times.values()])
 
-    def with_moved(self, moved: "DeviceExpiry") -> "DeviceExpiry":
+    def with_moved(self, moved: DeviceExpiry) -> DeviceExpiry:
         """Return this expiry combined with `moved`, that of a shard of the same database which has moved here.
 
         If the two have different times, only the time of the database counts until the next expiry.
@@ -58,7 +58,7 @@ class DeviceExpiry:
         until = self.times[rule]
         return frozenset(other for other, time in self.times.items() if time < until and other.startswith(below))
 
-    def reached_before(self, rule: str, before: "DeviceExpiry") -> int:
+    def reached_before(self, rule: str, before: DeviceExpiry) -> int:
         """Return the time up to which all devices that `rule` expires now had already expired in the state `before`.
 
         A rule is a device or pattern with its own TTL. `self` and `before` must have the same rules.

@@ -185,7 +185,7 @@ class StoreSettings:
     format: int = NEWEST_FORMAT
     """The version of the storage format that the cluster has reached. New files are written in it."""
 
-    def with_cache_bytes(self, total: int) -> "StoreSettings":
+    def with_cache_bytes(self, total: int) -> StoreSettings:
         """Return these settings with a node's cache budget of `total` bytes divided among the caches."""
         sixteenth = total // 16
         return replace(

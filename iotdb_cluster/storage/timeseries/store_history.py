@@ -87,7 +87,7 @@ class PresentDatabase:
         outside = Deletion(number, path, first - 1), Deletion(number + 1, path, GREATEST_TIME, since=last + 1)
         return list(periods_of(files, [*deletions_of(path, self.all_deletions), *outside]))
 
-    def has_only_got_rows_since(self, earlier: "PresentDatabase") -> bool:
+    def has_only_got_rows_since(self, earlier: PresentDatabase) -> bool:
         """Return True if the only changes since the `earlier` state are new rows that are still in memory."""
         is_same = self.owner is earlier.owner and self.files is earlier.files
         is_widened = self.widened.of_device != earlier.widened.of_device

@@ -54,7 +54,7 @@ class MoveOffer:
     snapshot: StoreSnapshot
 
     @classmethod
-    def of(cls, snapshot: StoreSnapshot, parts: Mapping[str, Buckets | None], schema: SchemaTree) -> "MoveOffer":
+    def of(cls, snapshot: StoreSnapshot, parts: Mapping[str, Buckets | None], schema: SchemaTree) -> MoveOffer:
         """Build the offer for some databases or buckets of a snapshot.
 
         `parts` gives the moving buckets (hash partitions) by database, or None for a whole database. Raises `Busy`

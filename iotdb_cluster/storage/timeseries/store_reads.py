@@ -5,7 +5,6 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from itertools import chain
-from typing import TypeVar
 
 from iotdb_cluster.storage.columns.filters import check_filter
 from iotdb_cluster.storage.columns.values import Value
@@ -43,9 +42,6 @@ Its result only saves work, so it gives up on longer time ranges.
 
 _BACKGROUND_CACHE_BYTES = 32 << 20
 """The size limit of each private cache of background work. It does not grow with the node's caches."""
-
-Reader = TypeVar("Reader", SeriesReader, DatabaseReader)
-Found = TypeVar("Found")
 
 
 class StoreReads:
@@ -185,7 +181,7 @@ class StoreReads:
         """Return a scanner for a scan whose devices lie in one database. `check` may stop it between two chunks."""
         return DeviceScanner(scan, self.open_devices, self._schema.known_series, check)
 
-    def _pinned(self, reader: Reader, pins: Sequence[Pin]) -> Reader:
+    def _pinned[Reader: (SeriesReader, DatabaseReader)](self, reader: Reader, pins: Sequence[Pin]) -> Reader:
         """Make the reader release these files when it is closed or garbage-collected, and return it."""
         # A reader that is garbage-collected without being closed must release its files, too. This can happen in any
         # thread at any line, even under the lock. So the finalizer only adds the files to a queue.
@@ -222,7 +218,7 @@ class StoreReads:
         view = self._state.view(path)
         return None if view is None else replace(view, summaries=self._summaries)
 
-    def _look(self, path: str, find: Callable[[SeriesView], Found]) -> Found | None:
+    def _look[Found](self, path: str, find: Callable[[SeriesView], Found]) -> Found | None:
         """Call `find` with the current view of a series, and return its result, or None if there is no such series."""
         view = self._view(path)
         if view is None:

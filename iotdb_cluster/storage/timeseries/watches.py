@@ -68,7 +68,7 @@ class WatchedSeries:
         """Tell whether one of these measurements of a device is watched."""
         return self.covers(device) or not self._names_by_parent.get(device, frozenset()).isdisjoint(names)
 
-    def overlaps(self, other: "WatchedSeries") -> bool:
+    def overlaps(self, other: WatchedSeries) -> bool:
         return any(map(self.covers, other.paths)) or any(map(other.covers, self.paths))
 
     def devices_written_by(self, rows: DeviceRows, first: int, last: int) -> Iterator[str]:
@@ -139,25 +139,25 @@ class Watches:
                 f"interrupted, repeat it, or run DROP DATABASE {database}"
             )
 
-    def after_begin(self, new: Watch, *, is_exclusive: bool) -> "Watches":
+    def after_begin(self, new: Watch, *, is_exclusive: bool) -> Watches:
         """Return the watches with a new one. With `is_exclusive`, all others on any of its series end."""
         if any(watch.token == new.token for watch in self.running):
             return self  # During a move, a group can get the plan once for each of its sets of slots.
         kept = [watch for watch in self.running if not (is_exclusive and watch.series.overlaps(new.series))]
         return replace(self, running=(*kept, new)[-WATCHES_MAX:])
 
-    def after_end(self, token: str) -> "Watches":
+    def after_end(self, token: str) -> Watches:
         running = tuple([watch for watch in self.running if watch.token != token])
         return Watches(running, "" if self.sealed_by == token else self.sealed_by)
 
-    def after_move(self, moved: "Watches") -> "Watches":
+    def after_move(self, moved: Watches) -> Watches:
         """Return the watches after a move has brought devices, whose writes no watch of this group has seen."""
         return Watches((), self.sealed_by or moved.sealed_by)
 
-    def after_rows(self, rows: DeviceRows) -> "Watches":
+    def after_rows(self, rows: DeviceRows) -> Watches:
         return self._noting(watch.series.devices_written_by(rows, watch.first, watch.last) for watch in self.running)
 
-    def after_write(self, device: str, names: Collection[str], time: int | None = None) -> "Watches":
+    def after_write(self, device: str, names: Collection[str], time: int | None = None) -> Watches:
         """Return the watches after a row of these measurements, or without a `time` after a change of their series."""
 
         def concerns(watch: Watch) -> bool:
@@ -165,7 +165,7 @@ class Watches:
 
         return self._noting([device] if concerns(watch) else () for watch in self.running)
 
-    def _noting(self, written: Iterable[Iterable[str]]) -> "Watches":
+    def _noting(self, written: Iterable[Iterable[str]]) -> Watches:
         """Return the watches with more written devices. `written` has an item for each watch."""
         new = [set(devices) - watch.written for watch, devices in zip(self.running, written, strict=True)]
         if not any(new):

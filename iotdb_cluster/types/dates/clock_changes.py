@@ -40,7 +40,7 @@ class RecordedRules(NamedTuple):
     since_s: int
     changes: ClockChanges
 
-    def continued_by(self, newer: "RecordedRules") -> "RecordedRules":
+    def continued_by(self, newer: RecordedRules) -> RecordedRules:
         """Return these rules before `newer.since_s`, and the newer ones from then on."""
         since_s = max(newer.since_s, LISTED_S.start)
         earlier = [change for change in self.changes if change.time_s < since_s]

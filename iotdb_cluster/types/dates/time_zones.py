@@ -26,7 +26,7 @@ def normalised(zone_id: str) -> str:
         return _offset_id(found)
     try:
         named_zone(zone_id)
-    except (ZoneInfoNotFoundError, ValueError, OSError):
+    except ZoneInfoNotFoundError, ValueError, OSError:
         raise _refused(zone_id) from None
     return zone_id
 

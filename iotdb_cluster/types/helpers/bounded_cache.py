@@ -1,12 +1,7 @@
 """A cache for what clients repeat, such as the devices and measurements of their requests."""
 
-from typing import Generic, TypeVar
 
-K = TypeVar("K")
-V = TypeVar("V")
-
-
-class BoundedCache(Generic[K, V]):
+class BoundedCache[K, V]:
     """A cache that empties itself when it is full. So `get` costs no more than that of a dictionary, and needs no lock.
 
     The caller chooses the unit of `limit` and of sizes. Each thread that puts a value at the same time as another may

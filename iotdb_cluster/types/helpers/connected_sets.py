@@ -1,13 +1,11 @@
 """Divides items into the sets that common keys connect."""
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from typing import TypeVar
-
-T = TypeVar("T")
-Key = TypeVar("Key", bound=Hashable)
 
 
-def connected_sets(items: Sequence[T], keys_of: Callable[[T], Iterable[Key]]) -> list[tuple[list[T], set[Key]]]:
+def connected_sets[T, Key: Hashable](
+    items: Sequence[T], keys_of: Callable[[T], Iterable[Key]]
+) -> list[tuple[list[T], set[Key]]]:
     """Split items into as many sets as possible such that no two sets share a key. Return each set with its keys.
 
     The items of a set keep their order, and the sets are in the order of their last items.

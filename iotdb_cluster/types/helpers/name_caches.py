@@ -7,18 +7,16 @@ These caches are also what a process can give up when its machine is short of me
 
 from collections.abc import Callable
 from functools import lru_cache
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 from weakref import ref
 
-from iotdb_cluster.types.helpers.bounded_cache import BoundedCache, K, V
-
-F = TypeVar("F", bound=Callable[..., object])
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 
 _clearing_functions: list[Callable[[], None]] = []
 _bounded_caches: set[ref[BoundedCache[Any, Any]]] = set()
 
 
-def cache_of_names(max_count: int) -> Callable[[F], F]:
+def cache_of_names[F: Callable[..., object]](max_count: int) -> Callable[[F], F]:
     """Return a decorator like `lru_cache`, whose cache `forget_names` empties. It is for functions of a module."""
 
     def decorate(function: F) -> F:
@@ -29,7 +27,7 @@ def cache_of_names(max_count: int) -> Callable[[F], F]:
     return decorate
 
 
-def with_names(cache: BoundedCache[K, V]) -> BoundedCache[K, V]:
+def with_names[K, V](cache: BoundedCache[K, V]) -> BoundedCache[K, V]:
     """Let `forget_names` empty a cache for as long as it exists, and return the cache."""
     _bounded_caches.add(ref(cache, _bounded_caches.discard))
     return cache

@@ -1,24 +1,20 @@
 """A cache for results that hold only for one version of some state, such as prepared writes."""
 
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 REFUSALS_PER_VALUE = 16
 """A full cache empties itself once it has refused this many values for each value that it holds."""
 
 
 @dataclass(slots=True)
-class _Content(Generic[K, V]):
+class _Content[K, V]:
     version: object
     values: dict[K, V] = field(default_factory=dict)
     size_bytes: int = 0
     refusals: int = 0
 
 
-class VersionedCache(Generic[K, V]):
+class VersionedCache[K, V]:
     """A cache whose values expire together when the version changes. Any thread may call it.
 
     A version is any object, and is compared by identity. The state that it stands for must never change.

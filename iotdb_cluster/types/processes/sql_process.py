@@ -44,7 +44,7 @@ class QueryRequest(NamedTuple):
         return json.dumps(self).encode() + b"\n"
 
     @classmethod
-    def decoded(cls, line: bytes) -> "QueryRequest":
+    def decoded(cls, line: bytes) -> QueryRequest:
         return cls(*json.loads(line))
 
 

@@ -92,7 +92,7 @@ class JobStatus:
         if any(len(text) > TEXT_MAX_CHARACTERS for text in (self.reason, *(each.text for each in incidents))):
             raise ValueRefused(f"a text of a job has at most {TEXT_MAX_CHARACTERS} characters")
 
-    def with_safe_texts(self) -> "JobStatus":
+    def with_safe_texts(self) -> JobStatus:
         """Return the status with its name, reason and incidents escaped, so that a terminal can show them safely.
 
         The reason and the texts of the incidents are also cut to their limit, but the name is not.

@@ -9,7 +9,7 @@ import json
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Any, TypeVar, cast, get_args, get_origin
+from typing import Any, cast, get_args, get_origin
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.types.buckets import bucket_of
@@ -117,7 +117,7 @@ class UnavailableReport:
     awaited: tuple[NodeId, ...]
     """The members that may still have the points of this time range. They have not responded, or lag."""
 
-    def seen(self, sees: Callable[[str], bool]) -> "UnavailableReport":
+    def seen(self, sees: Callable[[str], bool]) -> UnavailableReport:
         """Return the report without the database and the file path, unless `sees` says that the user may see the
         database.
 
@@ -191,7 +191,7 @@ class QueryReport:
     """The databases whose expired points are kept for this query."""
     first_loss: str = ""
 
-    def without_paths(self) -> "QueryReport":
+    def without_paths(self) -> QueryReport:
         return dataclasses.replace(self, error="", expiring=(), first_loss="")
 
 
@@ -214,7 +214,7 @@ class JobReport:
     reason: str = ""
     last_drop: str = ""
 
-    def without_texts(self) -> "JobReport":
+    def without_texts(self) -> JobReport:
         return dataclasses.replace(self, reason="", last_drop="")
 
 
@@ -234,7 +234,7 @@ class PipeReport:
     first_loss: str = ""
     holds_expiry: bool = False
 
-    def without_paths(self) -> "PipeReport":
+    def without_paths(self) -> PipeReport:
         return dataclasses.replace(self, left_out="", first_loss="")
 
 
@@ -431,7 +431,7 @@ class SeriesReport:
     hidden_aliases: tuple[HiddenAlias, ...] = ()
     """The first few, by path."""
 
-    def seen(self, sees: Callable[[str], bool]) -> "SeriesReport":
+    def seen(self, sees: Callable[[str], bool]) -> SeriesReport:
         paths = [
             crowded if sees(crowded.path) else dataclasses.replace(crowded, path="", text="")
             for crowded in self.crowded_paths
@@ -701,7 +701,7 @@ class Report:
         """Return the fraction of all data of which a node has a replica."""
         return self.bytes_on(node) / max(1, sum(self.group_bytes.values()))
 
-    def seen(self, sees: Callable[[str], bool]) -> "Report":
+    def seen(self, sees: Callable[[str], bool]) -> Report:
         """Return the report for a user with limited rights.
 
         It omits the names of the databases for which `sees` is false, and the error texts of all continuous queries,
@@ -724,7 +724,7 @@ class Report:
         return json.dumps(self, default=lambda it: {name: getattr(it, name) for name in it.__slots__}, sort_keys=True)
 
     @classmethod
-    def from_json(cls, text: str) -> "Report":
+    def from_json(cls, text: str) -> Report:
         """Parse a report. Unknown fields are ignored."""
         try:
             raw = json.loads(text)
@@ -733,10 +733,9 @@ class Report:
             raise MalformedInput(f"not the report of a node: {error!r}") from error
 
 
-_OfDatabase = TypeVar("_OfDatabase", DifferenceReport, ComparisonReport)
-
-
-def _named_if_seen(report: _OfDatabase, sees: Callable[[str], bool]) -> _OfDatabase:
+def _named_if_seen[OfDatabase: (DifferenceReport, ComparisonReport)](
+    report: OfDatabase, sees: Callable[[str], bool]
+) -> OfDatabase:
     return report if not report.database or sees(report.database) else dataclasses.replace(report, database="")
 
 

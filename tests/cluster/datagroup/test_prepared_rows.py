@@ -113,7 +113,10 @@ class RandomLog:
             values = [random.randbytes(WIDTH_BYTES.get(each, 0)) or bytes(4) for each in types]
             values = [bytes([value[0] % 2]) if len(value) == 1 else value for value in values]
             block = Block(
-                (device,), struct.pack("<i", 1), struct.pack("<q", time), tuple(map(BlockColumn, names, types, values))
+                (device,),
+                struct.pack("<i", 1),
+                struct.pack("<q", time),
+                tuple(map(BlockColumn, names, types, values, strict=True)),
             )
             plan = BlockPlan(random.choice([database, database, "root"]), block)
         body = self._encoded(database, device, plan, age=random.random() < 0.1)

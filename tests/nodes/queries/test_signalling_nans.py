@@ -92,7 +92,7 @@ def result_of(ask, statement, database):
     """Return the rows as a string, in which NaN equals itself, or None if the function takes no such arguments."""
     try:
         return repr(list(ask(statement.replace("DB", database)))).replace(database, "DB")
-    except (RequestError, PgError):
+    except RequestError, PgError:
         return None
 
 

@@ -110,7 +110,7 @@ def test_every_changed_byte_of_a_message_is_refused_or_means_something(message: 
     for damaged in changed(data, list(range(len(data))), random.Random(message["name"])):
         try:
             read(damaged)
-        except (MalformedInput, Unsupported, RemoteError):
+        except MalformedInput, Unsupported, RemoteError:
             continue
         # What is read as a whole message also ends there when no frame says so.
         assert len(damaged) == MessageScanner(CODEC.limits).scan(damaged)
@@ -130,7 +130,7 @@ def test_a_size_that_was_made_large_reserves_nothing(what: str) -> None:
             for place in range(len(data)):
                 try:
                     read(data[:place] + b"\x7f" + data[place + 1 :])
-                except (MalformedInput, Unsupported, RemoteError):
+                except MalformedInput, Unsupported, RemoteError:
                     continue
             assert tracemalloc.get_traced_memory()[1] - before < 1 << 20
     finally:

@@ -27,7 +27,7 @@ CHANGE_TIMEOUTS = 120
 class ChangeCheck:
     """Watches the changes of a world, and removes its faulty nodes if they do not end."""
 
-    def __init__(self, growing: "Growing") -> None:
+    def __init__(self, growing: Growing) -> None:
         self._growing = growing
         self._world = growing.world
         self._copies_are_held = False

@@ -157,7 +157,7 @@ class Table:
 class Client:
     """One client: an actor of its own, with one operation under way at a time."""
 
-    def __init__(self, name: str, around: Surroundings, random: Random, connect: Callable[["Client"], Caller]) -> None:
+    def __init__(self, name: str, around: Surroundings, random: Random, connect: Callable[[Client], Caller]) -> None:
         self.place = name
         self.around = around
         self.random = random
@@ -459,7 +459,7 @@ class Client:
             for time, *row in zip(page.times.tolist(), *[column.to_list() for column in page.columns], strict=True):
                 rows.append((time, [value.encode() if isinstance(value, str) else value for value in row]))
 
-    def _whom(self, host: str | None = None, series: Series | None = None) -> "Question | None":
+    def _whom(self, host: str | None = None, series: Series | None = None) -> Question | None:
         """A series, and a member of its group; None as long as nobody knows the table."""
         around = self.around
         path, data_type = self.random.choice([pair for pair in around.space.series if series in (None, pair[0])])
@@ -469,12 +469,12 @@ class Client:
         header, members = found
         return Question(path, data_type, node_struct(header), host or self.random.choice([node.ip for node in members]))
 
-    def _query(self, asked: "Question", condition: bytes | None) -> Any:
+    def _query(self, asked: Question, condition: bytes | None) -> Any:
         self._query_id += 1
         requester = structs.Node(ip=self.place, metaPort=1, nodeIdentifier=7, dataPort=1)
         return _Query(asked.path, condition, self._query_id, requester, None, asked.header, None, int(asked.data_type))
 
-    async def _read(self, asked: "Question", times: tuple[int, ...], condition: bytes | None) -> Reading | None:
+    async def _read(self, asked: Question, times: tuple[int, ...], condition: bytes | None) -> Reading | None:
         began_us = self.around.scheduler.now_us
         connection, query = self._data_connection(asked.host), self._query(asked, condition)
         values = await self._fetch_all(connection, query.header, query)
@@ -482,7 +482,7 @@ class Client:
 
     async def _read_over(
         self,
-        asked: "Question",
+        asked: Question,
         connection: Connection,
         query: Any,
         began_us: int,

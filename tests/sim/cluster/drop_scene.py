@@ -22,7 +22,7 @@ DEVICES = 9
 class DropScene(SpreadScene):
     """The meta leader, `dropping`, drops `database`. Another node, `home`, leads the group of its name."""
 
-    def begin(self, groups: int = 1) -> "DropScene":
+    def begin(self, groups: int = 1) -> DropScene:
         self.boot()
         self.run_ms(5 * self.short_ms)
         self.dropping = self.leader()

@@ -28,7 +28,7 @@ class HandoverScene(MovingScene):
         super().__init__(nodes, seed, **{"replica_num": nodes, "clients": 2 * nodes, **knobs})
         self._meta_entries = 0
 
-    def begin(self) -> "HandoverScene":
+    def begin(self) -> HandoverScene:
         self.boot()
         self.first = self.leader()
         rest = [node for node in self.nodes if node is not self.first]

@@ -29,7 +29,7 @@ class InstallScene(SpreadScene):
         for node in self.nodes:
             node.moves = self.growing.moves
 
-    def start_move(self) -> "InstallScene":
+    def start_move(self) -> InstallScene:
         """Run until the move is in the meta log. `followers` begins with those that are not in the source."""
         self.begin()
         self.run_ms(4 * self.short_ms)

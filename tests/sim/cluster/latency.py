@@ -38,7 +38,7 @@ class Call(NamedTuple):
 class Traffic:
     """A client that writes to one database after the other, through these nodes in turn, and reads each row back."""
 
-    def __init__(self, world: "World", nodes: Sequence[SimNode], name: str = "traffic", *, writes: bool = True) -> None:
+    def __init__(self, world: World, nodes: Sequence[SimNode], name: str = "traffic", *, writes: bool = True) -> None:
         self._world = world
         self._client = world.connect_client(name, Random(f"{world.seed}/{name}"))
         self._writes = writes
@@ -103,7 +103,7 @@ def has_far_slower_disk(node: SimNode) -> bool:
     return is_slow and is_running(node) and not is_cut(node) and not node.hardware.network.has_bad_link(node.place)
 
 
-def check_latency(world: "World") -> None:
+def check_latency(world: World) -> None:
     """Writes and strong reads through the healthy nodes are soon as quick as ever, and stay so through a stall.
 
     A node whose own disk was slow in the fight takes no group for minutes. That would take too long to play.

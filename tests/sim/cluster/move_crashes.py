@@ -82,7 +82,7 @@ def draw_crash(random: Random, timeout_ms: int) -> MoveCrash:
     )
 
 
-def flush_at_different_moments(world: "World", nodes: Sequence[SimNode]) -> None:
+def flush_at_different_moments(world: World, nodes: Sequence[SimNode]) -> None:
     """Let these nodes flush one after the other, with a write before each of them and after the last."""
     for turn, node in enumerate((*nodes, None)):
         writer = Writer(world, f"flusher {world.scheduler.now_us}/{turn}")
@@ -106,7 +106,7 @@ class _Sighting:
 class StepWatch:
     """Finds the new steps of moves that carry points of the clients. Most other moves have no files."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world = world
         self._seen = {
             group: (len(watch.ledger.entries), len(watch.ledger.committed))
@@ -154,7 +154,7 @@ class StepWatch:
         return {table.slot_map.slot_of(device.rpartition(".")[0], device) for device in devices}
 
 
-def crash_in_move(world: "World", crash: MoveCrash, limit_ms: int) -> bool:
+def crash_in_move(world: World, crash: MoveCrash, limit_ms: int) -> bool:
     """Wait for a step of a move, crash nodes, and start them again. False if the step does not come within the limit.
 
     A client writes at every step. So the source has points behind the first copy, and they need a second one.
@@ -191,14 +191,14 @@ def crash_in_move(world: "World", crash: MoveCrash, limit_ms: int) -> bool:
     return True
 
 
-def _abort(world: "World", move: Move) -> None:
+def _abort(world: World, move: Move) -> None:
     """Abort a move as its timeout does, at the last moment: both groups have a step to take back."""
     for node, member in world.members():
         if member.group == META_GROUP and member.raft.is_leader:
             propose(node, META_GROUP, progress_payload(MetaStep.ABORT, move.number))
 
 
-def _victims(world: "World", group: GroupId, victims: Victims) -> list[SimNode]:
+def _victims(world: World, group: GroupId, victims: Victims) -> list[SimNode]:
     if victims is Victims.ALL:
         return [node for node in world.healthy if node.is_alive]
     return [

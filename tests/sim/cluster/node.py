@@ -121,15 +121,15 @@ class Hardware:
     knobs: Knobs
     seed: str
     fault: Callable[[str], None]
-    find: Callable[[str], "SimNode | None"]
-    nodes: list["SimNode"] = field(default_factory=list)
+    find: Callable[[str], SimNode | None]
+    nodes: list[SimNode] = field(default_factory=list)
     store_settings: StoreSettings = SMALL_STORE
 
 
 class WatchedRuntime(Runtime):
     """The production runtime; every member is watched from its first step on."""
 
-    def __init__(self, owner: "SimNode", journal: WatchedJournal) -> None:
+    def __init__(self, owner: SimNode, journal: WatchedJournal) -> None:
         super().__init__(clock=owner.clock, journal=journal, wake=owner.wake)
         self._watch = owner.hardware.watch
         self._incarnation = owner.incarnation
@@ -145,7 +145,7 @@ class WatchedRuntime(Runtime):
 class Background:
     """The background thread of one process. It runs each piece of work some time later, one after the other."""
 
-    def __init__(self, owner: "SimNode") -> None:
+    def __init__(self, owner: SimNode) -> None:
         self._owner = owner
         self._incarnation = owner.incarnation
         self._queue: deque[Act] = deque()
@@ -176,7 +176,7 @@ class Background:
 class Process:
     """One incarnation of a node."""
 
-    def __init__(self, owner: "SimNode", settings: Settings) -> None:
+    def __init__(self, owner: SimNode, settings: Settings) -> None:
         self.has_stop_signal = False
         hardware = owner.hardware
         journal = WatchedJournal(

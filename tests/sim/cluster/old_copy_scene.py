@@ -20,7 +20,7 @@ class OldCopyScene(MovingScene):
         super().__init__(nodes, seed, **knobs)
         self.written = 0
 
-    def begin(self) -> "OldCopyScene":
+    def begin(self) -> OldCopyScene:
         self.boot()
         self.insert(3)
         self.group: GroupId = self.owner(DATABASE)

@@ -37,7 +37,7 @@ class CommitProbe:
     An entry of its own is needed because most groups own no database of the clients.
     """
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world = world
         self._proposals: dict[tuple[RaftMember, int], Proposal] = {}
         """The last proposal to each leader, by member and term."""
@@ -92,7 +92,7 @@ class CommitProbe:
 class Writer:
     """A client that writes a row for every device, through healthy nodes."""
 
-    def __init__(self, world: "World", name: str) -> None:
+    def __init__(self, world: World, name: str) -> None:
         self._world = world
         self._client = world.connect_client(name, Random(f"{world.seed}/{name}"))
         self._is_busy = False
@@ -123,13 +123,13 @@ class Writer:
         return f"{missing[0]} takes no row, the last failure is {failed[-1] if failed else None}"
 
 
-def check_commits(world: "World") -> None:
+def check_commits(world: World) -> None:
     """Every group commits a new entry, and its healthy voters apply it."""
     timeouts = SLOW_PROGRESS_TIMEOUTS if any(map(is_slow, world.faulty)) else PROGRESS_TIMEOUTS
     world.run_until(CommitProbe(world).objection, timeouts * world.short_ms, "35: no progress with a faulty minority")
 
 
-def check_writes(world: "World") -> None:
+def check_writes(world: World) -> None:
     """Every healthy node on the ring takes writes for all devices.
 
     A node with a slow network keeps its groups (docs/guarantees.md). They commit, but a write may need longer than its

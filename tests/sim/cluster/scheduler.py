@@ -70,7 +70,7 @@ class Task:
         self._wait = 0
         self.is_done = False
 
-    def start(self) -> "Task":
+    def start(self) -> Task:
         """Run it up to its first wait."""
         self._step(0)
         return self

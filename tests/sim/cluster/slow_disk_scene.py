@@ -25,7 +25,7 @@ class SlowDiskScene(MovingScene):
             node = self.nodes[number - 1]
             node.settings = replace(node.settings, avoid_leading=True)
 
-    def begin(self) -> "SlowDiskScene":
+    def begin(self) -> SlowDiskScene:
         self.boot()
         self.run_ms(6_000)
         # With one database in each group, the client comes back to each group soon.

@@ -157,7 +157,7 @@ class Watch:
             if progress.match_index > log.last_index or progress.next_index <= progress.match_index:
                 self._fault(f"12: {raft.me} takes {peer} for matched at {progress.match_index} of {log.last_id}")
 
-    def shadow(self, node: NodeId, group: GroupId) -> "Shadow":
+    def shadow(self, node: NodeId, group: GroupId) -> Shadow:
         """What a node has durably of a group."""
         watch = self.groups.get(group)
         if watch is None:

@@ -1,7 +1,5 @@
 """One member: the core, its disk and machine, and the turns in which a runtime would drive them."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import TYPE_CHECKING
 

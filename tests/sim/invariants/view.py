@@ -98,7 +98,7 @@ class World(Protocol):
 
     step: Step
     speech: Speech
-    ledger: "Ledger"
+    ledger: Ledger
 
     @property
     def disks(self) -> Mapping[NodeId, Disk]: ...

@@ -123,7 +123,7 @@ def test_a_busy_log_survives_one_crash_or_failure_after_the_other() -> None:
                     if step == 40 and random.random() < 0.5:
                         world.disk.refuse_next(random.choice(("write", "sync", "rename", "remove")))
                     write_busily(world, random)
-            except (SimulatedCrash, StorageFailure):
+            except SimulatedCrash, StorageFailure:
                 overwriting += any(size > SMALL.segment_max_bytes for _, size in segments(world.disk)[-1:])
             world.crash(power_loss=random.random() < 0.7)
         world.start()

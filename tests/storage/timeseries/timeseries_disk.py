@@ -31,7 +31,7 @@ class MemoryDisk:
             if self.crash_in < 0:
                 raise Crash(f"before {operation} of {path}")
 
-    def after_crash(self) -> "MemoryDisk":
+    def after_crash(self) -> MemoryDisk:
         return MemoryDisk(self.durable)
 
     def list_directory(self, path: str) -> list[str]:
@@ -57,7 +57,7 @@ class MemoryDisk:
     def reader(self, path: str) -> BinaryIO:
         return BytesIO(self.read(path))
 
-    def append(self, path: str, *, truncate_to: int | None = None) -> "MemoryFile":
+    def append(self, path: str, *, truncate_to: int | None = None) -> MemoryFile:
         self.step("append", path)
         data = self.files.setdefault(path, bytearray())
         self.durable.setdefault(path, b"")

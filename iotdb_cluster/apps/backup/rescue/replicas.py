@@ -55,7 +55,7 @@ class StoppedReplica:
             return ()  # the node stopped after it had installed a snapshot, which replaces its log
         return self.log.entries(max(self.covered.index, self.log.snapshot.index) + 1, self.log.last_index)
 
-    def unapplied_beside(self, newest: "StoppedReplica") -> Sequence[Entry]:
+    def unapplied_beside(self, newest: StoppedReplica) -> Sequence[Entry]:
         """Return this replica's unapplied log entries, before the first uncommitted one that `newest` contradicts.
 
         A rescue takes a time range from another replica if no entry between the two replicas' log positions has changed

@@ -32,7 +32,7 @@ def download_of(session: InternalSession, sql: str) -> Iterator[bytes]:
             at for at, name in enumerate(type_names) if name == "TIMESTAMP" or pa.types.is_timestamp(schema[at].type)
         ]
 
-        headings = list(map(_heading_of, schema.names, type_names))
+        headings = list(map(_heading_of, schema.names, type_names, strict=True))
 
         def with_texts(table: pa.Table) -> pa.Table:
             columns = [

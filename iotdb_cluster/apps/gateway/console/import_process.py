@@ -37,7 +37,7 @@ process.
 _REMEDY = "split the file, or run iotdb-cluster import"
 
 
-def events_of(task: ImportTask) -> Generator[Event, None, None]:
+def events_of(task: ImportTask) -> Generator[Event]:
     """Run an import in a new process, and yield its progress events and then its outcome.
 
     Closing the generator kills the process.

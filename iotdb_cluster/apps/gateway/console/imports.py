@@ -113,13 +113,13 @@ class Imports:
             raise HttpRefused(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, text)
         return StreamedResponse(call.gateway, self._lines(upload, _task_of(call, upload)), "application/jsonl")
 
-    def _lines(self, upload: Upload, task: ImportTask) -> Generator[bytes, None, None]:
+    def _lines(self, upload: Upload, task: ImportTask) -> Generator[bytes]:
         with self._queue.request_of(task.user), closing(self._events(task)) as events:
             for event in events:
                 upload.used_at_s = time.monotonic()
                 yield json.dumps(event).encode() + b"\n"
 
-    def _events(self, task: ImportTask) -> Generator[Event, None, None]:
+    def _events(self, task: ImportTask) -> Generator[Event]:
         while not self._queue.take(task.user, PROGRESS_S):
             yield {"step": "waiting"}
         try:

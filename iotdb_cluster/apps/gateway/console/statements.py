@@ -60,7 +60,7 @@ def download(call: Call) -> Response:
     The session is always guarded, so a series that does not exist is an error, and not a missing column.
     """
 
-    def parts() -> Generator[bytes, None, None]:
+    def parts() -> Generator[bytes]:
         with call.session(for_user_sql=True, is_guarded=True) as session:
             yield from download_of(session, _text_of(call))
 

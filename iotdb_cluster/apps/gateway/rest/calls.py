@@ -247,7 +247,7 @@ def _streamed(call: Call, sql: str, write: Callable[[Result], Iterator[bytes]], 
     """
     headers: dict[str, str] = {}
 
-    def parts() -> Generator[bytes, None, None]:
+    def parts() -> Generator[bytes]:
         with call.session(for_user_sql=True) as session, session.query(sql) as result:
             headers.update(_warning_header(session))
             yield from write(result)

@@ -40,7 +40,7 @@ def expression(call: Call) -> Response:
         sql = f"SELECT {selected} FROM {above} WHERE {where} {control}"
         with session.query(sql) as result:
             data_set = json.loads(Rest(1).data_set(result, sql, PANEL_ROW_LIMIT))
-            data_set["values"] = list(map(_for_plugin, data_set["values"], result.type_names))
+            data_set["values"] = list(map(_for_plugin, data_set["values"], result.type_names, strict=False))
         if per_ms > 1 and data_set["timestamps"] is not None:
             data_set["timestamps"] = [at // per_ms for at in data_set["timestamps"]]
     return LongJsonResponse(data_set)

@@ -71,7 +71,7 @@ class JsonRows:
         try:
             for convert, value in zip(form.converters, values, strict=True):
                 numbers.append(convert(value))
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             at = len(numbers)
             raise _misfit(names[at], kinds[at], values[at]) from None
         self._builder.add_row(device, PackedRow(form.number, form.pack(*numbers)))
@@ -87,7 +87,7 @@ class JsonRows:
 
         Unlike `add`, this keeps no object for a row or for its pattern of nulls. Raises `RequestError`.
         """
-        columns = list(map(self._new_column, names, kinds))
+        columns = list(map(self._new_column, names, kinds, strict=False))
         is_given = bytes([value is not None for own in values for value in own])
         has_value = np.frombuffer(is_given, np.bool_).reshape(len(names), len(times))
         kept = np.flatnonzero(has_value.any(axis=0))
@@ -98,7 +98,9 @@ class JsonRows:
         for time in kept_times:
             self._precision.check(time)
         table = np.empty(has_value.shape, np.int64)
-        table[has_value] = np.frombuffer(b"".join(map(_packed_column, columns, names, kinds, values)), np.int64)
+        table[has_value] = np.frombuffer(
+            b"".join(map(_packed_column, columns, names, kinds, values, strict=False)), np.int64
+        )
         fields, widths = [column.field for column in columns], has_value.sum(axis=0)[kept]
         bounds = np.append(0, widths.cumsum())
         if (widths == len(fields)).all():
@@ -140,7 +142,7 @@ def _packed_column(column: _Column, name: str, kind: str, values: Sequence[Any])
         if value is not None:
             try:
                 numbers.append(convert(value))
-            except (ValueError, OverflowError):
+            except ValueError, OverflowError:
                 raise _misfit(name, kind, value) from None
     return numbers.tobytes()
 

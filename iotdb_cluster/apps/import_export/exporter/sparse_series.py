@@ -60,7 +60,7 @@ class SparseSeries:
         self.listed_schema = self._listed_table(self._joined([])).schema
 
     @classmethod
-    def find(cls, session: InternalSession, empty_query: str) -> "SparseSeries | None":
+    def find(cls, session: InternalSession, empty_query: str) -> SparseSeries | None:
         """Return the series of a query for no time at all, if the first rows of its wide devices are sparse."""
         with session.query(empty_query) as result:
             schema = result.schema

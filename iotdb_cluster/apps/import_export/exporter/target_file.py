@@ -48,7 +48,7 @@ class TargetFile:
 
         A query with windows has rows even if there are no points, but those rows have no values.
         """
-        self._has_values |= any(map(_has_value, table.schema.names, table.columns))
+        self._has_values |= any(map(_has_value, table.schema.names, table.columns, strict=True))
         return table
 
     def note_values(self) -> None:
@@ -105,7 +105,7 @@ def _may_have_rows(path: Path) -> bool:
     if content.startswith(b"PAR1"):
         try:
             return bool(pyarrow.parquet.read_metadata(path).num_rows)
-        except (pa.ArrowException, OSError):
+        except pa.ArrowException, OSError:
             return True  # Somebody may be able to repair it.
     is_heading = content.removeprefix(b'"').startswith(TIME.encode()) and len(content.splitlines()) == 1
     return not is_heading and b"".join(content.split()) not in (b"", b"[]")

@@ -89,7 +89,7 @@ class Columns:
     """The position among `devices` of a column that has several tags in each cell."""
 
     @classmethod
-    def of(cls, layout: Layout, table: Table) -> "Columns":
+    def of(cls, layout: Layout, table: Table) -> Columns:
         """Find the role of each column of a table from its layout: timestamps, devices, series names or values.
 
         Raises `ValueRefused` or `PathIllegal` with the name of the column.

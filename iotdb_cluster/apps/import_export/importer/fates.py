@@ -3,7 +3,6 @@
 from collections import Counter
 from collections.abc import Mapping
 from enum import StrEnum
-from typing import TypeAlias
 
 from iotdb_cluster.types.messages.wording import plural
 
@@ -24,7 +23,7 @@ class Fate(StrEnum):
     """An option leaves the line out."""
 
 
-Fates: TypeAlias = Counter[Fate]
+type Fates = Counter[Fate]
 
 _SKIPPED = {
     Fate.HEADER: "header",

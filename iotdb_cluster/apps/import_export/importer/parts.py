@@ -5,7 +5,7 @@ They read its rows in *parts*, which are batches of a few megabytes.
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from iotdb_cluster.apps.import_export.importer.points import Points, no_points
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow
@@ -13,9 +13,9 @@ from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.values import Times
 
-Expired: TypeAlias = dict[str, tuple[int, int, int]]
+type Expired = dict[str, tuple[int, int, int]]
 """The rows that a time to live has refused, by the reason: their number, the first and the last time."""
-TimeFilter: TypeAlias = Callable[[Times], Mask]
+type TimeFilter = Callable[[Times], Mask]
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,7 @@
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -25,7 +25,7 @@ the `DataType` in `type`.
 """
 OF_TABLE = -1
 
-Points: TypeAlias = NDArray[Any]
+type Points = NDArray[Any]
 """Records that have at least the fields of `POINT`."""
 
 BUCKET_POINTS = 500_000

@@ -94,7 +94,7 @@ class Rows:
         is_kept = self.places[own] == at
         return own[is_kept], cells.filter(is_kept)
 
-    def take(self, rows: NDArray[np.intp]) -> "Rows":
+    def take(self, rows: NDArray[np.intp]) -> Rows:
         moved = np.full(len(self.places), -1)
         moved[rows] = np.arange(len(rows))
         indices, values = pa.array(rows), []

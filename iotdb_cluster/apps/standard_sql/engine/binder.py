@@ -79,7 +79,7 @@ class QueryBinder:
             try:
                 normalize(query, self._bindings, statement)
                 self._bind(statement, query, plan_scans(query, self._bindings, statement, self))
-            except (PgError, duckdb.DataError, duckdb.ProgrammingError):
+            except PgError, duckdb.DataError, duckdb.ProgrammingError:
                 self._interruption.check()
                 return None
             if keeps_types and not statement.keeps_types:

@@ -39,7 +39,7 @@ class DeviceList:
     """For each device, the position of its kind in `kinds`."""
 
     @classmethod
-    def of(cls, devices: Devices) -> "DeviceList":
+    def of(cls, devices: Devices) -> DeviceList:
         """Convert the list that a node has sent."""
         paths = pa.array(devices.paths, pa.string())
         order = pc.sort_indices(paths).to_numpy()
@@ -71,11 +71,11 @@ class DeviceList:
         names = self.names.values.take(np.minimum(offsets[:-1] + depth, offsets[1:] - 1))
         return numbered_rows(codes_of(names), np.diff(offsets), self.kind_of)
 
-    def take(self, positions: Positions, kinds: Sequence[TableKind], kind_of: Positions) -> "DeviceList":
+    def take(self, positions: Positions, kinds: Sequence[TableKind], kind_of: Positions) -> DeviceList:
         """Return the devices at some ascending positions, with other kinds."""
         return DeviceList(self.paths.take(positions), self.names.take(positions), kinds, kind_of)
 
-    def first_reduced(self, positions: Positions, later: "DeviceList") -> str | None:
+    def first_reduced(self, positions: Positions, later: DeviceList) -> str | None:
         """Return the first device at `positions` that lacks one of its series in a later list, or has another type."""
         later_positions = pc.index_in(self.paths.take(positions), later.paths).fill_null(len(later)).to_numpy()
         later_series = [*[kind.series for kind in later.kinds], {}]

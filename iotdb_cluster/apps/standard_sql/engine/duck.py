@@ -211,7 +211,7 @@ class Duck:
 def with_postgres_types(relation: duckdb.DuckDBPyRelation) -> duckdb.DuckDBPyRelation:
     """Cast those columns of a DuckDB result whose types PostgreSQL lacks. The columns may lose their names."""
     positions = [f"#{number}" for number in range(1, len(relation.types) + 1)]
-    columns = list(map(_for_arrow, positions, relation.types))
+    columns = list(map(_for_arrow, positions, relation.types, strict=True))
     return relation if columns == positions else relation.project(", ".join(columns))
 
 

@@ -153,7 +153,7 @@ class _Scope:
     """A linked list of the WITH queries that a part of the statement can name, innermost first."""
 
     name: bytes
-    outer: "_Scope | None"
+    outer: _Scope | None
 
 
 def _check_table(node: dict[str, Any], sources: Collection[bytes], scope: _Scope | None) -> None:

@@ -68,11 +68,11 @@ class SeriesTable:
         return sorted(self._tags.keys | self._attributes.keys)
 
     @cached_property
-    def _tags(self) -> "_Labels":
+    def _tags(self) -> _Labels:
         return _Labels(self._series["Tags"])
 
     @cached_property
-    def _attributes(self) -> "_Labels":
+    def _attributes(self) -> _Labels:
         return _Labels(self._series["Attributes"])
 
     @cached_property

@@ -96,7 +96,7 @@ class Statement:
                 batches.append(pa.record_batch(batch.columns, schema=schema))
                 if sum(map(len, batches)) > max_count or sum(each.nbytes for each in batches) > max_bytes:
                     return None
-        except (duckdb.Error, pa.ArrowException, OSError):
+        except duckdb.Error, pa.ArrowException, OSError:
             if self.scan_error is not None:
                 raise self.scan_error from None
             return None
@@ -116,7 +116,7 @@ class Statement:
             self._cursor.register(GIVEN, rows)
         try:
             return self._cursor.execute(sql).fetchall()
-        except (duckdb.DataError, duckdb.ProgrammingError):
+        except duckdb.DataError, duckdb.ProgrammingError:
             return None
         finally:
             if rows is not None:
@@ -233,5 +233,5 @@ class Statement:
         try:
             check_statement(self._cursor, sql, ())
             return self._shapes.types.put(sql, str(self._cursor.sql(sql).types[0]), len(sql))
-        except (PgError, duckdb.DataError, duckdb.ProgrammingError, duckdb.NotSupportedError):
+        except PgError, duckdb.DataError, duckdb.ProgrammingError, duckdb.NotSupportedError:
             return None

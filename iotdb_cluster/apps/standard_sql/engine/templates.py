@@ -3,7 +3,6 @@
 import re
 from collections.abc import Callable
 from functools import lru_cache
-from typing import TypeVar
 
 import sqlglot
 from sqlglot import exp
@@ -14,7 +13,6 @@ UNPARSED = "unparsed__"
 _READ_FIRST = {"with_": 0, "from_": 1, "this": 2, "joins": 3, "expressions": 4}
 """The order in which the parts of a query are visited: parts that define names come before those that use them."""
 
-Node = TypeVar("Node", bound=exp.Expr)
 
 _LEAVES = (exp.Column, exp.Literal, exp.Identifier)
 
@@ -111,7 +109,7 @@ def nodes_in(tree: exp.Expr) -> list[exp.Expr]:
     return nodes
 
 
-def find_all(tree: exp.Expr, *kinds: type[Node]) -> list[Node]:
+def find_all[Node: exp.Expr](tree: exp.Expr, *kinds: type[Node]) -> list[Node]:
     """Return all nodes of the given classes, except the names and stars inside columns.
 
     This is a faster version of sqlglot's `find_all`, for the searches that every statement makes in its whole tree.

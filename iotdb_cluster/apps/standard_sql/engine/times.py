@@ -38,13 +38,13 @@ class TimeBounds:
     last: int = GREATEST_TIME
 
     @classmethod
-    def of_micros(cls, micros: "TimeBounds", precision: Precision) -> "TimeBounds":
+    def of_micros(cls, micros: TimeBounds, precision: Precision) -> TimeBounds:
         """Return the range of exactly those cluster timestamps that `to_timestamps` maps into `micros`."""
         first = first_time_from(micros.first, precision) if micros.has_first else LEAST_TIME
         last = first_time_from(micros.last + 1, precision) - 1 if micros.has_last else GREATEST_TIME
         return cls(first, last) & cls()
 
-    def __and__(self, other: "TimeBounds") -> "TimeBounds":
+    def __and__(self, other: TimeBounds) -> TimeBounds:
         return TimeBounds(max(self.first, other.first), min(self.last, other.last))
 
     @property

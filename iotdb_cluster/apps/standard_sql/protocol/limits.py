@@ -103,7 +103,7 @@ class Watchdog:
             self._changed.notify()
 
     @contextmanager
-    def watching(self, guard: "QueryGuard") -> Iterator[None]:
+    def watching(self, guard: QueryGuard) -> Iterator[None]:
         with self._changed:
             self._watched.add(guard)
             self._changed.notify()
@@ -133,7 +133,7 @@ class Watchdog:
         else:
             self._failed_checks.note_success()
 
-    def _check_queries(self, guards: Sequence["QueryGuard"], now_s: float) -> None:
+    def _check_queries(self, guards: Sequence[QueryGuard], now_s: float) -> None:
         for guard in guards:
             guard.check(now_s)
         stuck_s = [seconds for guard in guards if (seconds := guard.stopped_for_s(now_s)) > STOP_PATIENCE_S]
@@ -141,7 +141,7 @@ class Watchdog:
             log.error("standard_sql_gives_up", why="queries_do_not_stop", queries=len(stuck_s))
             self._exit_process(Exit.QUERIES_DO_NOT_STOP)
 
-    def _check_resources(self, guards: Sequence["QueryGuard"], now_s: float) -> None:
+    def _check_resources(self, guards: Sequence[QueryGuard], now_s: float) -> None:
         is_over_limit = self._check_memory(now_s)
         borrowers = self._divide_memory(guards)
         self._check_machine(guards)
@@ -163,7 +163,7 @@ class Watchdog:
                 )
                 guard.stop_if_spilled(PgError(SqlState.DISK_FULL, text))
 
-    def _check_machine(self, guards: Sequence["QueryGuard"]) -> None:
+    def _check_machine(self, guards: Sequence[QueryGuard]) -> None:
         """Stop the queries if, by growing by another half, they would need the memory that the node keeps for writes.
 
         The limit of this process does not tell how much the node and its gateway have taken.
@@ -177,7 +177,7 @@ class Watchdog:
             for guard in guards:
                 guard.stop(PgError(SqlState.OUT_OF_MEMORY, text))
 
-    def _divide_memory(self, guards: Sequence["QueryGuard"]) -> list[DuckMemory]:
+    def _divide_memory(self, guards: Sequence[QueryGuard]) -> list[DuckMemory]:
         """Redistribute the shared memory, and return the `DuckMemory` of each query that must stop."""
         if not self.settings.pg_share_memory:
             return []

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 import pyarrow as pa
 
@@ -27,7 +27,7 @@ class RowStream:
         self._failure: Exception | None = None
 
     @classmethod
-    def of(cls, table: pa.Table) -> "RowStream":
+    def of(cls, table: pa.Table) -> RowStream:
         return cls(table.schema, iter(table.to_batches()))
 
     def take(self, count: int | None) -> Iterator[pa.RecordBatch]:
@@ -129,10 +129,8 @@ STATEMENTS = Kind(
 )
 PORTALS = Kind("cursor", 32, 8 << 20, SqlState.INVALID_CURSOR_NAME, SqlState.DUPLICATE_CURSOR)
 
-T = TypeVar("T", Prepared, Portal)
 
-
-class Registry(Generic[T]):
+class Registry[T: (Prepared, Portal)]:
     """A collection of either the prepared statements or the portals of a session, by name."""
 
     def __init__(self, kind: Kind) -> None:

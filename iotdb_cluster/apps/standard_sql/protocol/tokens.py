@@ -97,7 +97,7 @@ def _unescaped(content: str) -> str:
         # An escaped byte is part of a character in UTF-8, and two escaped surrogates are one character.
         data = _ESCAPE.sub(_character_of, content).encode("utf-16", "surrogatepass").decode("utf-16", "surrogatepass")
         text = data.encode(errors="surrogateescape").decode()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         text = "\0"
     if "\0" in text:
         raise PgError(SqlState.CHARACTER_NOT_IN_REPERTOIRE, f"invalid escape sequence in E'{content[:40]}'")

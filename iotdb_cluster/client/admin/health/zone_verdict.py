@@ -56,7 +56,7 @@ class ZonePlan:
     replica_num: int
 
     @classmethod
-    def of_cluster(cls, survey: HealthSurvey) -> "ZonePlan":
+    def of_cluster(cls, survey: HealthSurvey) -> ZonePlan:
         """Return the ring after the pending changes, except those whose new node is silent and not on the ring yet.
 
         Such a change may never happen, so the members that its node would replace still count.
@@ -64,12 +64,12 @@ class ZonePlan:
         return cls._without_arrivals(survey, {node.identifier for node in survey.silent if survey.is_arriving(node)})
 
     @classmethod
-    def of_report(cls, report: Report) -> "ZonePlan":
+    def of_report(cls, report: Report) -> ZonePlan:
         """Return the ring after all pending changes that one node knows of."""
         return cls._without_arrivals(HealthSurvey([report]), set())
 
     @classmethod
-    def _without_arrivals(cls, survey: HealthSurvey, abandoned: set[NodeId]) -> "ZonePlan":
+    def _without_arrivals(cls, survey: HealthSurvey, abandoned: set[NodeId]) -> ZonePlan:
         replaced = {old for old, new in survey.newest.successors.items() if new not in abandoned}
         staying = [
             Place(node, zone)
@@ -80,20 +80,20 @@ class ZonePlan:
         return cls(staying, addresses, survey.newest.replica_num or 1)
 
     @classmethod
-    def of_seeds(cls, zones: Mapping[str, str], replica_num: int) -> "ZonePlan":
+    def of_seeds(cls, zones: Mapping[str, str], replica_num: int) -> ZonePlan:
         """Return the ring that these seed nodes will bootstrap. `zones` maps each node's address to its zone."""
         ranges = seed_ranges(list(zones.values()), replica_num)
         addresses = {NodeId(among[at]): address for at, (address, among) in enumerate(zip(zones, ranges, strict=True))}
         return cls([Place(node, zones[address]) for node, address in addresses.items()], addresses, replica_num)
 
-    def with_node(self, address: str, zone: str) -> "ZonePlan":
+    def with_node(self, address: str, zone: str) -> ZonePlan:
         """Return the ring after a node has joined. The new node replaces any member that has the same address."""
         plan = self.without(node for node, other in self.addresses.items() if other == address)
         among = best_range(plan.ring, zone, self.replica_num)
         new = NodeId(among[len(among) // 2])
         return replace(plan, ring=[*plan.ring, Place(new, zone)], addresses={**plan.addresses, new: address})
 
-    def without(self, nodes: Iterable[NodeId]) -> "ZonePlan":
+    def without(self, nodes: Iterable[NodeId]) -> ZonePlan:
         gone = set(nodes)
         return replace(self, ring=[place for place in self.ring if place.identifier not in gone])
 

@@ -48,7 +48,7 @@ class Dropped(NamedTuple):
         return text(self.database) + i64(self.incarnation)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "Dropped":
+    def read(cls, reader: PayloadReader) -> Dropped:
         return cls(reader.text(), reader.i64())
 
 
@@ -62,7 +62,7 @@ class Purged(NamedTuple):
         return Payload(EntryKind.PURGE, i32(self.group) + each(self.dropped, Dropped.encode))
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "Purged":
+    def read(cls, reader: PayloadReader) -> Purged:
         return cls(GroupId(reader.i32()), reader.each(lambda: Dropped.read(reader), 12))
 
 
@@ -76,16 +76,16 @@ class Incarnations:
     purges: Mapping[Dropped, frozenset[GroupId]] = field(default_factory=dict)
     """The dropped databases whose data is still being deleted, each with the data groups that have finished."""
 
-    def after_creation(self, database: str, incarnation: Incarnation) -> "Incarnations":
+    def after_creation(self, database: str, incarnation: Incarnation) -> Incarnations:
         return replace(self, living={**self.living, database: incarnation})
 
-    def without(self, database: str) -> "Incarnations":
+    def without(self, database: str) -> Incarnations:
         return replace(self, living={path: number for path, number in self.living.items() if path != database})
 
-    def with_purge(self, dropped: Dropped) -> "Incarnations":
+    def with_purge(self, dropped: Dropped) -> Incarnations:
         return replace(self, purges={**self.purges, dropped: frozenset()})
 
-    def after_report(self, report: Purged, table: PartitionTable) -> "Incarnations":
+    def after_report(self, report: Purged, table: PartitionTable) -> Incarnations:
         """Return the state after a data group has reported that it has deleted the data of some dropped databases.
 
         The purge of a database ends when all data groups that own its slots have reported. A repeated report has no
@@ -133,7 +133,7 @@ class Incarnations:
         return living + each(sorted(self.purges), lambda one: one.encode() + each(sorted(self.purges[one]), i32))
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "Incarnations":
+    def read(cls, reader: PayloadReader) -> Incarnations:
         def read_purge() -> tuple[Dropped, frozenset[GroupId]]:
             return Dropped.read(reader), frozenset(map(GroupId, reader.each(reader.i32, 4)))
 

@@ -19,7 +19,7 @@ from functools import cached_property
 from hashlib import blake2b
 from itertools import starmap
 from operator import itemgetter
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i32, read_all, text
 from iotdb_cluster.protocol.payloads.records import encode_record
@@ -27,8 +27,6 @@ from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.paths import is_prefix, name_of, node_of, nodes_of, split_series
 from iotdb_cluster.types.schema import TAG, TimeseriesSchema
 from iotdb_cluster.types.tag_paths import split_keyed_name
-
-T = TypeVar("T")
 
 PathKeys = tuple[str, tuple[str, ...]]
 """A path, and the tag key of each level below it."""
@@ -57,7 +55,7 @@ class TagKeyChanges:
     freed: Annotated[tuple[KeysRecord, ...], 2] = ()
 
     @classmethod
-    def of(cls, *, claimed: Iterable[PathKeys] = (), freed: Iterable[PathKeys] = ()) -> "TagKeyChanges":
+    def of(cls, *, claimed: Iterable[PathKeys] = (), freed: Iterable[PathKeys] = ()) -> TagKeyChanges:
         return cls(tuple(starmap(KeysRecord, claimed)), tuple(starmap(KeysRecord, freed)))
 
     def payload(self) -> Payload:
@@ -74,10 +72,10 @@ class TagKeys:
 
     entries: tuple[PathKeys, ...] = ()
 
-    def after(self, claim: PathKeys) -> "TagKeys":
+    def after(self, claim: PathKeys) -> TagKeys:
         return self.after_claims([claim])
 
-    def after_claims(self, claims: Iterable[PathKeys]) -> "TagKeys":
+    def after_claims(self, claims: Iterable[PathKeys]) -> TagKeys:
         """Return a copy with the proposed lists of tag keys added, except where the path has a list of that length."""
         new: dict[tuple[str, int], PathKeys] = {}
         for path, keys in claims:
@@ -96,7 +94,7 @@ class TagKeys:
             inherited["_encoded_entries"] = _with_inserted(self._encoded_entries, places, map(encode_path_keys, added))
         return grown
 
-    def added_to(self, earlier: "TagKeys", claims: Sequence[PathKeys]) -> list[PathKeys] | None:
+    def added_to(self, earlier: TagKeys, claims: Sequence[PathKeys]) -> list[PathKeys] | None:
         """Return the proposed lists of tag keys (`claims`) that this value contains, if they are all that was added.
 
         Return None if `earlier` with these lists added differs from this value.
@@ -104,7 +102,7 @@ class TagKeys:
         added = [claim for claim in dict.fromkeys(claims) if claim in self._between(claim[0], claim[0] + "\0")]
         return added if earlier.after_claims(added) == self else None
 
-    def after_changes(self, changes: TagKeyChanges) -> "TagKeys":
+    def after_changes(self, changes: TagKeyChanges) -> TagKeys:
         freed = {(record.path, record.keys) for record in changes.freed}
         left = TagKeys(tuple(entry for entry in self.entries if entry not in freed)) if freed else self
         return left.after_claims((record.path, record.keys) for record in changes.claimed)
@@ -187,7 +185,7 @@ class TagKeys:
         keys = self.keys_of(device)
         return ".".join(nodes_of(device)[: -len(keys)]) if keys else None
 
-    def without(self, path: str) -> "TagKeys":
+    def without(self, path: str) -> TagKeys:
         return replace(self, entries=tuple(entry for entry in self.entries if not is_prefix(path, entry[0])))
 
     def encode(self) -> bytes:
@@ -199,12 +197,12 @@ class TagKeys:
         return tuple([encode_path_keys(entry) for entry in self.entries])
 
     @classmethod
-    def decode(cls, data: bytes) -> "TagKeys":
+    def decode(cls, data: bytes) -> TagKeys:
         """Decode the tag keys from a snapshot. Raises `MalformedInput`."""
         return cls(read_all(lambda reader: reader.each(lambda: read_path_keys(reader), 8), "tag keys", data))
 
 
-def _with_inserted(items: tuple[T, ...], places: Sequence[int], new: Iterable[T]) -> tuple[T, ...]:
+def _with_inserted[T](items: tuple[T, ...], places: Sequence[int], new: Iterable[T]) -> tuple[T, ...]:
     """Return a copy with each new item in front of the item at its place. The places ascend."""
     merged: list[T] = []
     low = 0

@@ -62,7 +62,7 @@ class Jump(NamedTuple):
         """
         return self.length_ms > USUAL_JUMP_MS
 
-    def after(self, running_ms: int) -> "Jump":
+    def after(self, running_ms: int) -> Jump:
         caught_up_ms = CATCH_UP_RATE * max(0, running_ms - self.ignored_for_ms)
         return self._replace(length_ms=self.length_ms - caught_up_ms, age_ms=self.age_ms + running_ms)
 
@@ -89,7 +89,7 @@ class TimeBase:
     """The sequence number of this record in the meta log, so that a late or repeated entry has no effect."""
 
     @classmethod
-    def trusting(cls, clock_ms: int) -> "TimeBase":
+    def trusting(cls, clock_ms: int) -> TimeBase:
         return cls(clock_ms, clock_ms)
 
     @property
@@ -134,7 +134,7 @@ class TimeBase:
         """
         return self.ahead_ms > 0 and any(jump.length_ms > DAY_MS and jump.ignored_for_ms for jump in self.jumps)
 
-    def after(self, running_ms: int, clock_ms: int) -> "TimeBase":
+    def after(self, running_ms: int, clock_ms: int) -> TimeBase:
         """Return the time base for a new reading of the clock, which was taken after `running_ms` more running time."""
         if clock_ms < self.trusted_ms - TOLERANCE_MS:
             # The jumps stay. Otherwise a board that boots in 1970 each morning would never let one last a day.
@@ -154,11 +154,11 @@ class TimeBase:
         trusted_ms = max(self.trusted_ms, clock_ms - sum(jump.length_ms for jump in jumps))
         return TimeBase(clock_ms, trusted_ms, tuple(jumps), self.number)
 
-    def payload_after(self, stored: "TimeBase | None") -> Payload:
+    def payload_after(self, stored: TimeBase | None) -> Payload:
         """Return the TIME_BASE log entry that replaces the `stored` time base by this one, with the next number."""
         return Payload(EntryKind.TIME_BASE, replace(self, number=_number_after(stored)).encode())
 
-    def check_follows(self, stored: "TimeBase | None") -> None:
+    def check_follows(self, stored: TimeBase | None) -> None:
         if self.number != _number_after(stored):
             raise ChangeRunning("the cluster has recorded its time meanwhile, so nothing has changed: try again")
 
@@ -166,7 +166,7 @@ class TimeBase:
         return i64(self.clock_ms) + i64(self.trusted_ms) + each(self.jumps, _encode_jump) + i64(self.number)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "TimeBase":
+    def read(cls, reader: PayloadReader) -> TimeBase:
         base = cls(reader.i64(), reader.i64(), reader.each(lambda: _read_jump(reader), 17), reader.i64())
         if len(base.jumps) > JUMPS_MAX_COUNT:
             raise MalformedInput(f"a time base with {len(base.jumps)} jumps")

@@ -20,23 +20,23 @@ class Ttls:
     def __bool__(self) -> bool:
         return bool(self.entries)
 
-    def with_rule(self, path: str, ttl_ms: int | None) -> "Ttls":
+    def with_rule(self, path: str, ttl_ms: int | None) -> Ttls:
         """Set the time to live of a path, or remove it with None."""
         others = [entry for entry in self.entries if entry[0] != path]
         return Ttls(tuple(sorted(others if ttl_ms is None else [*others, (path, ttl_ms)])))
 
-    def with_database_rule(self, database: str, ttl_ms: int | None) -> "Ttls":
+    def with_database_rule(self, database: str, ttl_ms: int | None) -> Ttls:
         """Return the rules with a database's TTL set, or removed with None.
 
         A rule for the equivalent pattern `database.**` is removed. It may have been set before the database existed.
         """
         return self.with_rule(database, ttl_ms).with_rule(database + BELOW, None)
 
-    def with_missing(self, entries: Iterable[tuple[str, int]]) -> "Ttls":
+    def with_missing(self, entries: Iterable[tuple[str, int]]) -> Ttls:
         """Add the rules of a backup. A path that has a rule here keeps it."""
         return Ttls(tuple(sorted(dict((*entries, *self.entries)).items())))
 
-    def without(self, database: str) -> "Ttls":
+    def without(self, database: str) -> Ttls:
         """Remove the rules of a database, and those of its devices and patterns."""
         return Ttls(tuple(entry for entry in self.entries if not is_prefix(database, entry[0])))
 
@@ -56,6 +56,6 @@ class Ttls:
         return encode_path_times(self.entries)
 
     @classmethod
-    def decode(cls, data: bytes) -> "Ttls":
+    def decode(cls, data: bytes) -> Ttls:
         """Decode the TTLs from a snapshot. Raises `MalformedInput`."""
         return cls(read_all(read_path_times, "times to live", data))

@@ -29,7 +29,7 @@ class UnknownFound(NamedTuple):
         return Payload(EntryKind.UNKNOWN_DATABASES, i64(self.round) + each(self.databases, Dropped.encode))
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "UnknownFound":
+    def read(cls, reader: PayloadReader) -> UnknownFound:
         return cls(reader.i64(), reader.each(lambda: Dropped.read(reader), 12))
 
 
@@ -49,16 +49,16 @@ class UnknownDatabases:
     highest: Incarnation = OLD_INCARNATION
     """The highest incarnation number of any unknown database, or that a new database got to stay above those."""
 
-    def after_report(self, report: UnknownFound) -> "UnknownDatabases":
+    def after_report(self, report: UnknownFound) -> UnknownDatabases:
         if report.round != self.round or not report.databases:
             return self
         highest = max(self.highest, *(one.incarnation for one in report.databases))
         return UnknownDatabases(self.found.union(report.databases), self.round + 1, highest)
 
-    def without(self, dropped: Dropped) -> "UnknownDatabases":
+    def without(self, dropped: Dropped) -> UnknownDatabases:
         return replace(self, found=self.found - {dropped})
 
-    def next_incarnation(self, index: LogIndex) -> tuple[Incarnation, "UnknownDatabases"]:
+    def next_incarnation(self, index: LogIndex) -> tuple[Incarnation, UnknownDatabases]:
         """Return the incarnation number for a database that the log entry at `index` creates, and the new state.
 
         The number is normally `index`. But a database that the meta log does not know may have the index of a lost
@@ -81,7 +81,7 @@ class UnknownDatabases:
         return each(sorted(self.found), Dropped.encode) + i64(self.round) + i64(self.highest)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "UnknownDatabases":
+    def read(cls, reader: PayloadReader) -> UnknownDatabases:
         return cls(frozenset(reader.each(lambda: Dropped.read(reader), 12)), reader.i64(), reader.i64())
 
 

@@ -181,7 +181,7 @@ class ContinuousQueries:
 
     # -- entries -----------------------------------------------------------------------------------------------------
 
-    def after(self, step: Step) -> "ContinuousQueries":
+    def after(self, step: Step) -> ContinuousQueries:
         match step:
             case RulesAdded():
                 return self._after_rules(step)
@@ -208,7 +208,7 @@ class ContinuousQueries:
             case _:
                 assert_never(step)
 
-    def after_changes(self, step: PointsChanged, *, notes_late: bool) -> "ContinuousQueries":
+    def after_changes(self, step: PointsChanged, *, notes_late: bool) -> ContinuousQueries:
         of_points = [span for span in step.spans if span.kind is not SpanKind.DROPPED_SERIES]
         changed: list[ContinuousQuery] = []
         for query in self.queries:
@@ -229,7 +229,7 @@ class ContinuousQueries:
         ]
         return self._with(changed)._with_mended(step.database, deleted, lambda record: True)
 
-    def with_incomplete(self, record: IncompleteRecord) -> "ContinuousQueries":
+    def with_incomplete(self, record: IncompleteRecord) -> ContinuousQueries:
         """Return the state with a record of time ranges that lack raw points added.
 
         The queries no longer replace their stored results in these ranges. A record whose id is already listed changes
@@ -239,7 +239,7 @@ class ContinuousQueries:
             return self
         return replace(self._without_reopened(record), incomplete=with_record(self.incomplete, record))
 
-    def with_merged(self, saved: IncompleteRecord) -> "ContinuousQueries":
+    def with_merged(self, saved: IncompleteRecord) -> ContinuousQueries:
         """Return the state after `restore --merge` has brought a backup's record of time ranges that lack raw points.
 
         A new record is added as by `with_incomplete`. If the record is already listed, the ranges that a DELETE has
@@ -254,7 +254,7 @@ class ContinuousQueries:
         )
         return self if records == self.incomplete else replace(self._without_reopened(saved), incomplete=records)
 
-    def _without_reopened(self, record: IncompleteRecord) -> "ContinuousQueries":
+    def _without_reopened(self, record: IncompleteRecord) -> ContinuousQueries:
         """Return the state in which no query updates expired results in the time ranges where `record` lacks points.
 
         The affected ranges are removed from each query's `reopened`, because the points of these results may be gone
@@ -270,7 +270,7 @@ class ContinuousQueries:
             changed.append(query._replace(upkeep=query.upkeep._replace(reopened=reopened)))
         return self._with(changed)
 
-    def after_refill(self, change: RangesChanged) -> "ContinuousQueries":
+    def after_refill(self, change: RangesChanged) -> ContinuousQueries:
         """Return the state after `restore --merge` has brought back the points of lost files.
 
         The queries compute the restored time ranges again. Their `POINTS_MISSING` loss records for these ranges are
@@ -300,7 +300,7 @@ class ContinuousQueries:
 
     def _with_mended(
         self, database: str, mended: Sequence[SeriesTimes], may_mend: Callable[[IncompleteRecord], bool]
-    ) -> "ContinuousQueries":
+    ) -> ContinuousQueries:
         if not (mended and self.incomplete):
             return self
         records = [
@@ -309,7 +309,7 @@ class ContinuousQueries:
         ]
         return replace(self, incomplete=tuple(records))
 
-    def _after_rules(self, step: RulesAdded) -> "ContinuousQueries":
+    def _after_rules(self, step: RulesAdded) -> ContinuousQueries:
         after = self._with_expired(step.expired)
         for query in step.queries:
             if not (step.is_restore and after.find(query.name)):
@@ -317,7 +317,7 @@ class ContinuousQueries:
                 after = after._with([query])
         return after
 
-    def _after_addition(self, step: ContinuousQueryAdded) -> "ContinuousQueries":
+    def _after_addition(self, step: ContinuousQueryAdded) -> ContinuousQueries:
         if step.digest != self.digest:
             raise PlanOutdated("another continuous query was created or dropped meanwhile: repeat the statement")
         repeated = [
@@ -327,7 +327,7 @@ class ContinuousQueries:
         ]
         return self._with([*repeated, step.query._replace(upkeep=Upkeep(taken_at=step.query.created))])
 
-    def _after_run(self, step: ContinuousQueryAdvanced) -> "ContinuousQueries":
+    def _after_run(self, step: ContinuousQueryAdvanced) -> ContinuousQueries:
         query = self.find(step.name)
         if query is None or query.step != (step.name, step.created, step.round):
             return self
@@ -346,12 +346,12 @@ class ContinuousQueries:
         after = self._with([query])
         return after if notes is None else after._with_losses(without_confirmed(notes.losses, self.losses))
 
-    def _without_losses(self, name: str) -> "ContinuousQueries":
+    def _without_losses(self, name: str) -> ContinuousQueries:
         cleared = [loss for loss in self.losses if loss.owner == name]
         after = replace(self, losses=tuple(loss for loss in self.losses if loss.owner != name))
         return after if self.find(name) is None else after._with_losses(confirmations_in(cleared))
 
-    def _after_adoption(self, step: ZoneRulesAdopted) -> "ContinuousQueries":
+    def _after_adoption(self, step: ZoneRulesAdopted) -> ContinuousQueries:
         """Return the state in which a query uses new time zone rules.
 
         Nothing changes if the query has made progress since the entry was proposed. Otherwise the round of its backlog
@@ -363,7 +363,7 @@ class ContinuousQueries:
         backlog = query.backlog.after_step(ALL_TIMES.first, takes=False)
         return self._with([query._replace(backlog=backlog, rules=step.rules)])._with_losses(step.losses)
 
-    def _after_expiry(self, step: ExpiryAllowed) -> "ContinuousQueries":
+    def _after_expiry(self, step: ExpiryAllowed) -> ContinuousQueries:
         changed: list[ContinuousQuery] = []
         for seen in step.seen:
             query = self.named(seen.name)
@@ -378,14 +378,14 @@ class ContinuousQueries:
         after = self._with(changed)._with_expired(step.expiry.allowed)._with_losses(step.losses)
         return replace(after, guarded=tuple(guarded))
 
-    def _with(self, queries: Iterable[ContinuousQuery]) -> "ContinuousQueries":
+    def _with(self, queries: Iterable[ContinuousQuery]) -> ContinuousQueries:
         by_name = {query.name: query for query in (*self.queries, *queries)}
         return replace(self, queries=tuple(by_name[name] for name in sorted(by_name)))
 
-    def _with_expired(self, times: PathTimes) -> "ContinuousQueries":
+    def _with_expired(self, times: PathTimes) -> ContinuousQueries:
         return replace(self, expired=tuple(sorted(latest_expiry(dict(self.expired), dict(times)).items())))
 
-    def _with_losses(self, new: Sequence[Loss]) -> "ContinuousQueries":
+    def _with_losses(self, new: Sequence[Loss]) -> ContinuousQueries:
         if not new:
             return self
         # Notices have a limit of their own, so that daily restarts do not blur the times of real losses.
@@ -394,7 +394,7 @@ class ContinuousQueries:
 
     # -- other entries -----------------------------------------------------------------------------------------------
 
-    def with_new_database(self, database: str) -> "ContinuousQueries":
+    def with_new_database(self, database: str) -> ContinuousQueries:
         """Return the state after a database was created.
 
         If a query reads the database, its expired points may from the start be deleted only as far as the meta log
@@ -404,7 +404,7 @@ class ContinuousQueries:
             return self
         return replace(self, guarded=tuple(sorted([*self.without(database).guarded, GuardedExpiry(database)])))
 
-    def with_new_ttl(self, rule: str) -> "ContinuousQueries":
+    def with_new_ttl(self, rule: str) -> ContinuousQueries:
         """Return the state after the TTL of the path `rule` has changed.
 
         Each affected database whose expiry the meta log limits may delete nothing until a new limit is logged. Its wait
@@ -419,7 +419,7 @@ class ContinuousQueries:
         ]
         return replace(self, guarded=tuple(guarded))
 
-    def without(self, database: str) -> "ContinuousQueries":
+    def without(self, database: str) -> ContinuousQueries:
         """Return the state without a dropped database.
 
         The records of the database's expired and incomplete time ranges are kept if a query reads or writes that
@@ -451,7 +451,7 @@ class ContinuousQueries:
             return b""
         return each(upkeeps, Upkeep.encode) + each(self.guarded, GuardedExpiry.encode) + each(self.losses, Loss.encode)
 
-    def with_upkeep(self, reader: PayloadReader) -> "ContinuousQueries":
+    def with_upkeep(self, reader: PayloadReader) -> ContinuousQueries:
         upkeeps = reader.each(lambda: Upkeep.read(reader), 28)
         if len(upkeeps) != len(self.queries):
             raise MalformedInput(f"the upkeep of {len(upkeeps)} continuous queries, but there are {len(self.queries)}")
@@ -467,7 +467,7 @@ class ContinuousQueries:
         pauses = [guard.pause for guard in self.guarded]
         return each(pauses, WaitPause.encode) if any(pause != WaitPause() for pause in pauses) else b""
 
-    def with_pauses(self, reader: PayloadReader) -> "ContinuousQueries":
+    def with_pauses(self, reader: PayloadReader) -> ContinuousQueries:
         pauses = reader.each(lambda: WaitPause.read(reader), 16)
         if len(pauses) != len(self.guarded):
             raise MalformedInput(f"the pauses of {len(pauses)} guarded databases, but there are {len(self.guarded)}")
@@ -482,7 +482,7 @@ class ContinuousQueries:
         times = [query.deferred_from for query in self.queries]
         return each(times, i64) if any(time != NOTHING_DEFERRED for time in times) else b""
 
-    def with_deferrals(self, reader: PayloadReader) -> "ContinuousQueries":
+    def with_deferrals(self, reader: PayloadReader) -> ContinuousQueries:
         times = reader.each(reader.i64, 8)
         if len(times) != len(self.queries):
             raise MalformedInput(f"the deferrals of {len(times)} continuous queries, but there are {len(self.queries)}")
@@ -496,7 +496,7 @@ class ContinuousQueries:
         records = [WaitingQuery(query.name, query.waiting) for query in self.queries if query.waiting]
         return each(records, encode_record) if records else b""
 
-    def with_waiting(self, reader: PayloadReader) -> "ContinuousQueries":
+    def with_waiting(self, reader: PayloadReader) -> ContinuousQueries:
         by_name = {record.name: record.waiting for record in read_records(WaitingQuery, reader)}
         return self._with(query._replace(waiting=by_name.get(query.name)) for query in self.queries)
 
@@ -507,7 +507,7 @@ class ContinuousQueries:
         """
         return each(self.incomplete, encode_record) if self.incomplete else b""
 
-    def with_incomplete_section(self, reader: PayloadReader) -> "ContinuousQueries":
+    def with_incomplete_section(self, reader: PayloadReader) -> ContinuousQueries:
         return replace(self, incomplete=read_records(IncompleteRecord, reader))
 
 

@@ -85,7 +85,7 @@ class Reopened(NamedTuple):
         return text(self.device) + i64(self.first) + i64(self.last)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "Reopened":
+    def read(cls, reader: PayloadReader) -> Reopened:
         return cls(reader.text(), reader.i64(), reader.i64())
 
 
@@ -106,7 +106,7 @@ class Upkeep(NamedTuple):
         return encode_backlog(self.late) + each(self.reopened, Reopened.encode) + i64(self.taken_at)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "Upkeep":
+    def read(cls, reader: PayloadReader) -> Upkeep:
         return cls(read_backlog(reader), reader.each(lambda: Reopened.read(reader), 20), reader.i64())
 
 
@@ -186,7 +186,7 @@ class ContinuousQuery(NamedTuple):
         last = min(ALL_TIMES.last, span.last + self.reach.longest_gap) if is_source else span.last
         return span._replace(first=max(ALL_TIMES.first, span.first - self.look_back), last=last)
 
-    def feeds(self, other: "ContinuousQuery") -> bool:
+    def feeds(self, other: ContinuousQuery) -> bool:
         """True if the other query may read the results of this one."""
         return overlap(self.writes, other.reads)
 
@@ -202,7 +202,7 @@ class ContinuousQuery(NamedTuple):
         return head + times + patterns + encode_backlog(self.backlog) + text(self.error)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "ContinuousQuery":
+    def read(cls, reader: PayloadReader) -> ContinuousQuery:
         name, statement, user, identity = reader.text(), reader.text(), reader.text(), reader.blob()
         time_zone, created, look_back = reader.text(), reader.i64(), reader.i64()
         rules = None
@@ -232,7 +232,7 @@ class WaitPause(NamedTuple):
         return i64(self.last_round) + i64(self.length)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "WaitPause":
+    def read(cls, reader: PayloadReader) -> WaitPause:
         return cls(reader.i64(), reader.i64())
 
 
@@ -257,5 +257,5 @@ class GuardedExpiry(NamedTuple):
         return text(self.database) + encode_path_times(self.allowed) + each(self.waits_for, text) + i64(self.since)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "GuardedExpiry":
+    def read(cls, reader: PayloadReader) -> GuardedExpiry:
         return cls(reader.text(), read_path_times(reader), reader.each(reader.text, 4), reader.i64())

@@ -69,7 +69,7 @@ class RulesAdded(NamedTuple):
         return RULES_ADDED + each(self.queries, ContinuousQuery.encode) + rules + bytes((self.is_restore,))
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "RulesAdded":
+    def read(cls, reader: PayloadReader) -> RulesAdded:
         queries = reader.each(lambda: ContinuousQuery.read(reader), 1)
         return cls(queries, read_path_times(reader), read_path_times(reader), reader.boolean())
 
@@ -90,7 +90,7 @@ class ContinuousQueryAdded(NamedTuple):
         return _ADDED + self.query.encode() + blob(self.digest) + each(self.repeated, text)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "ContinuousQueryAdded":
+    def read(cls, reader: PayloadReader) -> ContinuousQueryAdded:
         return cls(ContinuousQuery.read(reader), reader.blob(), reader.each(reader.text, 4))
 
 
@@ -113,7 +113,7 @@ class ContinuousQueryTakenOver(NamedTuple):
         return _TAKEN_OVER + text(self.name) + i64(self.created) + text(self.user) + blob(self.identity)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "ContinuousQueryTakenOver":
+    def read(cls, reader: PayloadReader) -> ContinuousQueryTakenOver:
         return cls(reader.text(), reader.i64(), reader.text(), reader.blob())
 
 
@@ -149,7 +149,7 @@ class RunNotes(NamedTuple):
         return i64(self.time) + lists
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "RunNotes":
+    def read(cls, reader: PayloadReader) -> RunNotes:
         time, losses = reader.i64(), read_losses(reader)
         return cls(time, losses, reader.each(lambda: Reopened.read(reader), 20), read_spans(reader))
 
@@ -186,19 +186,19 @@ class ContinuousQueryAdvanced(NamedTuple):
         return _ADVANCED_WITH_DEFERRAL + body + self.notes.encode() + i64(self.deferred_from)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "ContinuousQueryAdvanced":
+    def read(cls, reader: PayloadReader) -> ContinuousQueryAdvanced:
         return cls(reader.text(), reader.i64(), reader.i64(), reader.i64(), reader.boolean(), reader.text())
 
     @classmethod
-    def read_with_notes(cls, reader: PayloadReader) -> "ContinuousQueryAdvanced":
+    def read_with_notes(cls, reader: PayloadReader) -> ContinuousQueryAdvanced:
         return cls.read(reader)._replace(notes=RunNotes.read(reader))
 
     @classmethod
-    def read_with_deferral(cls, reader: PayloadReader) -> "ContinuousQueryAdvanced":
+    def read_with_deferral(cls, reader: PayloadReader) -> ContinuousQueryAdvanced:
         return cls.read_with_notes(reader)._replace(deferred_from=reader.i64())
 
     @classmethod
-    def read_with_waiting(cls, reader: PayloadReader) -> "ContinuousQueryAdvanced":
+    def read_with_waiting(cls, reader: PayloadReader) -> ContinuousQueryAdvanced:
         return cls.read_with_deferral(reader)._replace(waiting=read_record(WaitingResults, reader))
 
 
@@ -219,7 +219,7 @@ class ZoneRulesAdopted(NamedTuple):
         return _ZONE_RULES_ADOPTED + step + encode_rules(self.rules) + each(self.losses, Loss.encode)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "ZoneRulesAdopted":
+    def read(cls, reader: PayloadReader) -> ZoneRulesAdopted:
         return cls(reader.text(), reader.i64(), reader.i64(), read_rules(reader), read_losses(reader))
 
 
@@ -240,7 +240,7 @@ class SeenQuery(NamedTuple):
         return text(self.name) + i64(self.first_pending) + i64(self.round) + i64(self.cut)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "SeenQuery":
+    def read(cls, reader: PayloadReader) -> SeenQuery:
         return cls(reader.text(), reader.i64(), reader.i64(), reader.i64())
 
 
@@ -288,13 +288,13 @@ class ExpiryAllowed(NamedTuple):
         return _EXPIRY_ALLOWED + body
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "ExpiryAllowed":
+    def read(cls, reader: PayloadReader) -> ExpiryAllowed:
         expiry, basis = GuardedExpiry.read(reader), reader.blob()
         seen = reader.each(lambda: SeenQuery.read(reader), 28)
         return cls(expiry, basis, seen, read_losses(reader), reader.boolean())
 
     @classmethod
-    def read_with_pause(cls, reader: PayloadReader) -> "ExpiryAllowed":
+    def read_with_pause(cls, reader: PayloadReader) -> ExpiryAllowed:
         step = cls.read(reader)
         expiry = step.expiry._replace(pause=WaitPause.read(reader))
         return step._replace(expiry=expiry, pipe_wait=reader.ordinal(PipeWait, reader.u8()))
@@ -307,7 +307,7 @@ class IncompleteRangesChanged(NamedTuple):
         return RANGES_CHANGED + encode_record(self.change)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "IncompleteRangesChanged":
+    def read(cls, reader: PayloadReader) -> IncompleteRangesChanged:
         change = read_record(RangesChanged, reader)
         lists = [change.refilled, *(ranges for record in change.added for ranges in (record.ranges, record.mended))]
         if any(record.database != change.database or not record.ranges for record in change.added):

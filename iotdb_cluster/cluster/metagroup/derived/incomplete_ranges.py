@@ -48,7 +48,7 @@ class SeriesTimes:
     def parsed(self) -> Pattern:
         return Pattern.of_statement(self.pattern)
 
-    def overlaps(self, other: "SeriesTimes") -> bool:
+    def overlaps(self, other: SeriesTimes) -> bool:
         return bool(within([self.span], other.span)) and overlap([self.pattern], [other.pattern])
 
 
@@ -68,7 +68,7 @@ class IncompleteRecord:
     """The ranges that no longer lack points, because `restore --merge` brought them back or a DELETE covered them."""
 
     @classmethod
-    def of_loss(cls, database: str, loss: FileLoss) -> "IncompleteRecord":
+    def of_loss(cls, database: str, loss: FileLoss) -> IncompleteRecord:
         """Build the record for a lost file.
 
         The record covers all series of the database in the file's time ranges, because it is not known which series the
@@ -77,7 +77,7 @@ class IncompleteRecord:
         ranges = tuple(SeriesTimes(database + BELOW, span.first, span.last) for span in loss.spans)
         return cls(database, loss.id, is_lost_file=True, ranges=ranges)
 
-    def moved_to(self, database: str) -> "IncompleteRecord":
+    def moved_to(self, database: str) -> IncompleteRecord:
         """Return this record as it applies to a copy of its database at the path `database`."""
 
         def moved(ranges: Iterable[SeriesTimes]) -> tuple[SeriesTimes, ...]:
@@ -91,15 +91,15 @@ class IncompleteRecord:
         spans = [one.span for one in self.ranges if one.parsed.matches(series)]
         return subtracted(spans, [one.span for one in self.mended if one.parsed.matches(series)]) if spans else []
 
-    def near(self, times: MarkedSpan) -> "IncompleteRecord":
+    def near(self, times: MarkedSpan) -> IncompleteRecord:
         """Return a copy of the record with only the ranges that overlap `times`."""
         return replace(self, ranges=tuple(one for one in self.ranges if within([one.span], times)))
 
-    def after_mending(self, mended: Sequence[SeriesTimes]) -> "IncompleteRecord":
+    def after_mending(self, mended: Sequence[SeriesTimes]) -> IncompleteRecord:
         new = [one for one in mended if one not in self.mended and any(map(one.overlaps, self.ranges))]
         return replace(self, mended=(*self.mended, *new)[-MENDED_MAX:]) if new else self
 
-    def after_merge_of(self, saved: "IncompleteRecord") -> "IncompleteRecord":
+    def after_merge_of(self, saved: IncompleteRecord) -> IncompleteRecord:
         """Return this record after `restore --merge` of a backup that has its own version of the record, `saved`.
 
         For a range that a DELETE has emptied since the backup, the merge brings back the results of continuous queries,

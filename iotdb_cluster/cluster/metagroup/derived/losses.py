@@ -128,7 +128,7 @@ class Loss(NamedTuple):
         return text(self.owner) + bytes((self.cause,)) + text(self.detail) + i64(self.first) + i64(self.last)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "Loss":
+    def read(cls, reader: PayloadReader) -> Loss:
         return cls(reader.text(), reader.ordinal(LossCause, reader.u8()), reader.text(), reader.i64(), reader.i64())
 
 

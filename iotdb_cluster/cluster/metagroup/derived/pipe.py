@@ -59,7 +59,7 @@ class PipeOptions(NamedTuple):
         return texts + i64(self.interval_ms) + bytes((self.carries_deletes,))
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "PipeOptions":
+    def read(cls, reader: PayloadReader) -> PipeOptions:
         return cls(
             name=reader.text(),
             database=reader.text(),
@@ -84,7 +84,7 @@ class Sweep(NamedTuple):
         return i64(self.next_time) + i64(self.ended_at_ms)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "Sweep":
+    def read(cls, reader: PayloadReader) -> Sweep:
         return cls(reader.i64(), reader.i64())
 
 
@@ -115,7 +115,7 @@ class Link(NamedTuple):
         return blob(self.target_id) + i64(self.checkpoint) + spans + bytes((self.is_adopted,))
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "Link":
+    def read(cls, reader: PayloadReader) -> Link:
         return cls(reader.blob(), reader.i64(), read_spans(reader), read_spans(reader), reader.boolean())
 
 
@@ -197,7 +197,7 @@ class Pipe(NamedTuple):
             return frozenset(rules)
         return self.held_devices.intersection(rules)
 
-    def with_deletes(self, spans: Sequence[MarkedSpan]) -> "Pipe":
+    def with_deletes(self, spans: Sequence[MarkedSpan]) -> Pipe:
         """Return the pipe with these deleted time ranges or dropped series added to its `deletes`.
 
         A dropped series is not replicated: its record keeps the pipe from deleting the centre's points of that series.
@@ -210,7 +210,7 @@ class Pipe(NamedTuple):
         earlier = [span for span in (*self.pending, *self.link.unconfirmed) if span.deleted]
         return self._replace(deletes=joined([*(earlier if self.deletes is None else self.deletes), *spans]))
 
-    def without_finished_deletes(self) -> "Pipe":
+    def without_finished_deletes(self) -> Pipe:
         if not self.deletes:
             return self
         return self._replace(deletes=still_needed(self.deletes, [*self.pending, *self.link.unconfirmed]))
@@ -220,7 +220,7 @@ class Pipe(NamedTuple):
             return None
         return PipeDeletes(self.name, tuple(SpanRecord(*span) for span in self.deletes))
 
-    def with_deletes_record(self, record: PipeDeletes) -> "Pipe":
+    def with_deletes_record(self, record: PipeDeletes) -> Pipe:
         return self._replace(deletes=tuple(each.span for each in record.spans))
 
     def first_pending_after(self, time: int) -> int:
@@ -248,7 +248,7 @@ class Pipe(NamedTuple):
         return b"".join(parts)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "Pipe":
+    def read(cls, reader: PayloadReader) -> Pipe:
         return cls(
             options=PipeOptions.read(reader),
             user=reader.text(),
@@ -308,7 +308,7 @@ class IncomingPipe(NamedTuple):
         return b"".join(parts)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "IncomingPipe":
+    def read(cls, reader: PayloadReader) -> IncomingPipe:
         return cls(
             name=reader.text(),
             target=read_database(reader),
@@ -347,7 +347,7 @@ class PipeView(NamedTuple):
         return encode_database(self.database) + i64(self.now_ms) + outgoing + incoming
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "PipeView":
+    def read(cls, reader: PayloadReader) -> PipeView:
         database = read_database(reader)
         now_ms = reader.i64()
         outgoing = reader.each(lambda: Pipe.read(reader), 1)
@@ -360,7 +360,7 @@ class PipeView(NamedTuple):
         of_pipe = b"" if pipe is None else pipe.notes.encode() + each(pipe.losses, Loss.encode)
         return of_pipe + bytes((self.is_former_target,))
 
-    def with_notes(self, reader: PayloadReader) -> "PipeView":
+    def with_notes(self, reader: PayloadReader) -> PipeView:
         pipe = self.outgoing
         if pipe is not None:
             pipe = pipe._replace(notes=PipeNotes.read(reader), losses=read_losses(reader))
@@ -371,6 +371,6 @@ class PipeView(NamedTuple):
         record = None if self.outgoing is None else self.outgoing.deletes_record()
         return None if record is None else encode_record(record)
 
-    def with_deletes(self, reader: PayloadReader) -> "PipeView":
+    def with_deletes(self, reader: PayloadReader) -> PipeView:
         record = read_record(PipeDeletes, reader)
         return self._replace(outgoing=self.outgoing and self.outgoing.with_deletes_record(record))

@@ -4,7 +4,7 @@ The sender stores nothing itself, so the source cluster (the edge) keeps the not
 """
 
 from collections.abc import Callable
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.backlogs import encode_spans, read_spans
@@ -14,8 +14,6 @@ from iotdb_cluster.types.pipes import ExpiredTimes, SeriesKey
 from iotdb_cluster.types.schema import DataType, LogicalType
 from iotdb_cluster.types.series_ranges import SeriesRanges
 from iotdb_cluster.types.spans import MarkedSpan
-
-T = TypeVar("T")
 
 LEFT_OUT_MAX = 256
 """The most series that a pipe lists as left out, which means that the centre cannot take them.
@@ -49,7 +47,7 @@ class Protection(NamedTuple):
         return encode_spans(self.uncompared) + ranges + blob(self.listed_labels)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "Protection":
+    def read(cls, reader: PayloadReader) -> Protection:
         return cls(read_spans(reader), _read_ranges(reader), _read_ranges(reader), reader.blob())
 
 
@@ -72,7 +70,7 @@ class LeftOutSeries(NamedTuple):
         return text(self.device) + text(self.name) + types
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "LeftOutSeries":
+    def read(cls, reader: PayloadReader) -> LeftOutSeries:
         return cls(reader.text(), reader.text(), _read_type(reader), _read_optional(reader, _read_type))
 
 
@@ -89,7 +87,7 @@ class CentreExpiry(NamedTuple):
         return encode_expired(self.deleted) + encode_expired(self.refused)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "CentreExpiry":
+    def read(cls, reader: PayloadReader) -> CentreExpiry:
         return cls(read_expired(reader), read_expired(reader))
 
 
@@ -104,10 +102,10 @@ class PipeNotes(NamedTuple):
     left_out: tuple[LeftOutSeries, ...] | None = None
     centre_expiry: CentreExpiry | None = None
 
-    def after(self, changes: "PipeNotes") -> "PipeNotes":
+    def after(self, changes: PipeNotes) -> PipeNotes:
         return PipeNotes._make(old if new is None else new for old, new in zip(self, changes, strict=True))
 
-    def changes_since(self, stored: "PipeNotes") -> "PipeNotes":
+    def changes_since(self, stored: PipeNotes) -> PipeNotes:
         return PipeNotes._make(None if new == old else new for old, new in zip(stored, self, strict=True))
 
     def encode(self) -> bytes:
@@ -119,7 +117,7 @@ class PipeNotes(NamedTuple):
         return b"".join(parts)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "PipeNotes":
+    def read(cls, reader: PayloadReader) -> PipeNotes:
         return cls(
             protection=_read_optional(reader, Protection.read),
             left_out=_read_optional(reader, _read_left_out),
@@ -153,9 +151,9 @@ def _read_type(reader: PayloadReader) -> DataType | LogicalType:
     return _TYPES[number]
 
 
-def _encode_optional(value: T | None, encode: Callable[[T], bytes]) -> bytes:
+def _encode_optional[T](value: T | None, encode: Callable[[T], bytes]) -> bytes:
     return b"\0" if value is None else b"\1" + encode(value)
 
 
-def _read_optional(reader: PayloadReader, read: Callable[[PayloadReader], T]) -> T | None:
+def _read_optional[T](reader: PayloadReader, read: Callable[[PayloadReader], T]) -> T | None:
     return read(reader) if reader.boolean() else None

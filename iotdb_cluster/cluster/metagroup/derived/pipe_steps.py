@@ -38,7 +38,7 @@ class PipeOpened(NamedTuple):
         return b"\1" + sent + text(self.user) + i64(self.at_ms)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "PipeOpened":
+    def read(cls, reader: PayloadReader) -> PipeOpened:
         return cls(PipeOptions.read(reader), reader.blob(), reader.boolean(), reader.text(), reader.i64())
 
 
@@ -56,7 +56,7 @@ class StepId(NamedTuple):
         return text(self.name) + blob(self.lease_id) + i64(self.round)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "StepId":
+    def read(cls, reader: PayloadReader) -> StepId:
         return cls(reader.text(), reader.blob(), reader.i64())
 
 
@@ -104,11 +104,11 @@ class PipeAdvanced(NamedTuple):
         return b"\7" + body + self.notes.encode() + each(self.withdrawn, Loss.encode)
 
     @classmethod
-    def read_with_notes(cls, reader: PayloadReader) -> "PipeAdvanced":
+    def read_with_notes(cls, reader: PayloadReader) -> PipeAdvanced:
         return cls.read(reader)._replace(notes=PipeNotes.read(reader), withdrawn=read_losses(reader))
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "PipeAdvanced":
+    def read(cls, reader: PayloadReader) -> PipeAdvanced:
         return cls(
             id=StepId.read(reader),
             sent=read_spans(reader),
@@ -154,7 +154,7 @@ class PipeLinked(NamedTuple):
         return b"\3" + self.id.encode() + bytes((self.resync,)) + blob(self.target_id) + i64(self.checkpoint)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "PipeLinked":
+    def read(cls, reader: PayloadReader) -> PipeLinked:
         return cls(StepId.read(reader), reader.ordinal(Resync, reader.u8()), reader.blob(), reader.i64())
 
 
@@ -172,7 +172,7 @@ class PipeAccepted(NamedTuple):
         return b"\4" + self.pipe.encode() + blob(self.expected_source) + i64(self.expected_checkpoint)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "PipeAccepted":
+    def read(cls, reader: PayloadReader) -> PipeAccepted:
         return cls(IncomingPipe.read(reader), reader.blob(), reader.i64())
 
 

@@ -85,7 +85,7 @@ class Pipes:
 
     # -- PIPE entries --------------------------------------------------------------------------------------------------
 
-    def after(self, step: PipeStep, *, keeps_notes: bool = False) -> "Pipes":
+    def after(self, step: PipeStep, *, keeps_notes: bool = False) -> Pipes:
         """Return the state after a PIPE entry.
 
         Raises `PipeRefused`, or `ChangeRunning` if another sender holds the lease or the pipe has changed meanwhile, so
@@ -135,7 +135,7 @@ class Pipes:
             options=step.options, user=step.user, lease_id=step.lease_id, stepped_at_ms=step.at_ms, changes=changes
         )
 
-    def _after_drop(self, name: str, *, keeps_notes: bool) -> "Pipes":
+    def _after_drop(self, name: str, *, keeps_notes: bool) -> Pipes:
         targets = {pipe.target.path for pipe in self.incoming if pipe.name == name and keeps_notes}
         return replace(
             self._without_dropped_source(name),
@@ -144,7 +144,7 @@ class Pipes:
             former_targets=self.former_targets | targets,
         )
 
-    def _after_damage(self, step: SourceDamaged) -> "Pipes":
+    def _after_damage(self, step: SourceDamaged) -> Pipes:
         key = (step.database, step.loss.id)
         if key in self.known_losses:
             return self
@@ -157,7 +157,7 @@ class Pipes:
             raise ChangeRunning(f"the pipe {step_id.name} has made another step meanwhile, or has another sender")
         return pipe
 
-    def _after_checkpoint(self, step: PipeAccepted) -> "Pipes":
+    def _after_checkpoint(self, step: PipeAccepted) -> Pipes:
         new = step.pipe
         target = step.pipe.target
         old = self.writer_of(target.path)
@@ -180,7 +180,7 @@ class Pipes:
 
     # -- other entries -------------------------------------------------------------------------------------------------
 
-    def after_changes(self, step: PointsChanged, *, names_deletes: bool = False) -> "Pipes":
+    def after_changes(self, step: PointsChanged, *, names_deletes: bool = False) -> Pipes:
         """Return the state with a database's changed time ranges added to the backlogs of the pipes that read it.
 
         A data group reports the unbounded time range when it begins to record changes. That does not prove that
@@ -200,7 +200,7 @@ class Pipes:
             changed.append(pipe._replace(changes=changes, checks=checks))
         return self._with(changed)
 
-    def with_incomplete(self, record: IncompleteRecord) -> "Pipes":
+    def with_incomplete(self, record: IncompleteRecord) -> Pipes:
         """Return the state in which the pipes replicate no DELETE in the time ranges where `record` lacks raw points.
 
         The receiving clusters may have the only copy of the points that a merged backup lacked.
@@ -208,7 +208,7 @@ class Pipes:
         spans = [MarkedSpan.of(SpanKind.DROPPED_SERIES, one.pattern, one.first, one.last) for one in record.ranges]
         return self._with([pipe.with_deletes(spans) for pipe in self.readers_of(record.database)])
 
-    def after_expiry(self, step: ExpiryAllowed, allowed_before: PathTimes) -> "Pipes":
+    def after_expiry(self, step: ExpiryAllowed, allowed_before: PathTimes) -> Pipes:
         """Return the state with loss records for the expired points that `step` lets go before a pipe has sent them.
 
         Raises `PlanOutdated` if the deletion was planned to lose nothing, but a pipe has new work in its time range.
@@ -219,7 +219,7 @@ class Pipes:
             changed.append(_with_losses(pipe, losses))
         return self._with(changed)
 
-    def without(self, database: str, *, keeps_notes: bool) -> "Pipes":
+    def without(self, database: str, *, keeps_notes: bool) -> Pipes:
         """Forget the pipes from and to a dropped database."""
         ended = self.readers_of(database) if keeps_notes else []
         losses = [Loss(pipe.name, LossCause.SOURCE_DROPPED, database, *ALL_TIMES[:2]) for pipe in ended]
@@ -231,10 +231,10 @@ class Pipes:
             known_losses=frozenset((path, loss_id) for path, loss_id in self.known_losses if path != database),
         )
 
-    def _without_dropped_source(self, name: str) -> "Pipes":
+    def _without_dropped_source(self, name: str) -> Pipes:
         return replace(self, dropped_sources=tuple(loss for loss in self.dropped_sources if loss.owner != name))
 
-    def _with(self, pipes: Sequence[Pipe]) -> "Pipes":
+    def _with(self, pipes: Sequence[Pipe]) -> Pipes:
         if not pipes:
             return self
         by_name = {pipe.name: pipe for pipe in (*self.outgoing, *pipes)}
@@ -246,7 +246,7 @@ class Pipes:
         return each(self.outgoing, Pipe.encode) + each(self.incoming, IncomingPipe.encode)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "Pipes":
+    def read(cls, reader: PayloadReader) -> Pipes:
         return cls(reader.each(lambda: Pipe.read(reader), 1), reader.each(lambda: IncomingPipe.read(reader), 1))
 
     def encode_notes(self) -> bytes:
@@ -260,7 +260,7 @@ class Pipes:
         ended = each(self.dropped_sources, Loss.encode) + each(sorted(self.former_targets), text)
         return each(notes, PipeNotes.encode) + ended
 
-    def with_notes(self, reader: PayloadReader) -> "Pipes":
+    def with_notes(self, reader: PayloadReader) -> Pipes:
         notes = reader.each(lambda: PipeNotes.read(reader), 3)
         if len(notes) != len(self.outgoing):
             raise MalformedInput(f"{reader.what}: {len(notes)} notes for {len(self.outgoing)} pipes")
@@ -275,7 +275,7 @@ class Pipes:
         records = list(filter(None, map(Pipe.deletes_record, self.outgoing)))
         return each(records, encode_record) if records else b""
 
-    def with_deletes(self, reader: PayloadReader) -> "Pipes":
+    def with_deletes(self, reader: PayloadReader) -> Pipes:
         records = {record.name: record for record in read_records(PipeDeletes, reader)}
         return self._with(
             [pipe.with_deletes_record(records[pipe.name]) for pipe in self.outgoing if pipe.name in records]
@@ -284,7 +284,7 @@ class Pipes:
     def encode_known_losses(self) -> bytes:
         return each(sorted(self.known_losses), lambda key: text(key[0]) + blob(key[1]))
 
-    def with_known_losses(self, reader: PayloadReader) -> "Pipes":
+    def with_known_losses(self, reader: PayloadReader) -> Pipes:
         return replace(self, known_losses=frozenset(reader.each(lambda: (reader.text(), reader.blob()), 8)))
 
 

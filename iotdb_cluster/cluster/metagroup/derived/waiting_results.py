@@ -30,7 +30,7 @@ class WaitingResults:
     """A text for display, with some of the sources and the error."""
 
     @classmethod
-    def of(cls, devices: Iterable[str], first: int, reason: str) -> "WaitingResults":
+    def of(cls, devices: Iterable[str], first: int, reason: str) -> WaitingResults:
         return cls(covering_rules(devices, WAITING_RULES_MAX), first, reason)
 
     def includes(self, device: str) -> bool:

@@ -57,7 +57,7 @@ class Arrival(NamedTuple):
         return Payload(EntryKind.ADD_NODE, body)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "Arrival":
+    def read(cls, reader: PayloadReader) -> Arrival:
         zone, replaced, known = read_zone(reader), read_nodes(reader), read_nodes(reader)
         ending = reader.take(1) if reader.left else b""
         if ending not in (b"", TAKES_OVER, TAKES_OVER_BY_ORDER):
@@ -72,7 +72,7 @@ class NodeAddition(NamedTuple):
     arrival: Arrival | None
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "NodeAddition":
+    def read(cls, reader: PayloadReader) -> NodeAddition:
         node = read_node(reader)
         return cls(node, Arrival.read(reader) if reader.left else None)
 

@@ -38,11 +38,11 @@ class Bootstrap:
         return self.cluster_id + i32(self.hash_seed) + encode_owners(self.table)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "Bootstrap":
+    def read(cls, reader: PayloadReader) -> Bootstrap:
         return cls(reader.take(CLUSTER_ID_BYTES), reader.i32(), read_table(reader))
 
     @classmethod
-    def read_entry(cls, reader: PayloadReader) -> "Bootstrap":
+    def read_entry(cls, reader: PayloadReader) -> Bootstrap:
         """Read the bootstrap from a cluster's first log entry. `reader` must be positioned after the list of voters."""
         bootstrap = cls.read(reader)
         if reader.left:

@@ -30,7 +30,7 @@ class NodeZone(NamedTuple):
         return i32(self.identifier) + text(self.name)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "NodeZone":
+    def read(cls, reader: PayloadReader) -> NodeZone:
         return cls(NodeId(reader.i32()), read_zone(reader))
 
 
@@ -53,13 +53,13 @@ class Zones:
         staying = (node for node in roster.nodes if node.identifier not in gone)
         return [Place(node.identifier, zone_of(self.name_of(node.identifier), node.ip)) for node in staying]
 
-    def after_zone(self, change: NodeZone, roster: Roster) -> "Zones":
+    def after_zone(self, change: NodeZone, roster: Roster) -> Zones:
         if roster.node(change.identifier) is None:
             raise MetadataRefused(f"node {change.identifier} is not in the cluster")
         names = {**self.names, change.identifier: change.name}
         return Zones({node: name for node, name in names.items() if name})
 
-    def limited_to(self, roster: Roster) -> "Zones":
+    def limited_to(self, roster: Roster) -> Zones:
         """Return the zones without the nodes that are no longer in `roster`."""
         present = roster.identifiers
         return Zones({node: name for node, name in self.names.items() if node in present})
@@ -69,7 +69,7 @@ class Zones:
         return each([NodeZone(*pair) for pair in sorted(self.names.items())], NodeZone.encode)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "Zones":
+    def read(cls, reader: PayloadReader) -> Zones:
         return cls(dict(reader.each(lambda: NodeZone.read(reader), 8)))
 
 

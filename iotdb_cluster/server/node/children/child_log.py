@@ -61,5 +61,5 @@ def _entry(line: str, process: str) -> tuple[int, str]:
     try:
         event = json.loads(line)
         return logging.getLevelNamesMapping()[event["level"].upper()], json.dumps(event | {"process": process})
-    except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
+    except ValueError, LookupError, TypeError, AttributeError, RecursionError:
         return logging.ERROR, json.dumps({"output": line, "process": process})

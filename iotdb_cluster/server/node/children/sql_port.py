@@ -53,7 +53,7 @@ class SqlPortSupervisor(Supervisor):
             log.warning("pg_port_not_served", why=sql_not_served(ILLEGAL_INSTRUCTION))
 
     @classmethod
-    def open(cls, settings: Settings, link: SqlProcessLink, tls: Tls | None) -> "SqlPortSupervisor | None":
+    def open(cls, settings: Settings, link: SqlProcessLink, tls: Tls | None) -> SqlPortSupervisor | None:
         """Bind `pg_port`, and return its supervisor.
 
         Return None if the setting is 0 or equals `http_port`, or if the port cannot be bound.
@@ -151,7 +151,7 @@ def _is_processor_unfit() -> bool:
     command = [sys.executable, "-P", "-c", "import duckdb"]
     try:
         trial = subprocess.run(command, capture_output=True, timeout=TRIAL_TIMEOUT_S, check=False)
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return False  # The first client will start the real process, whose failure is reported.
     return trial.returncode == ILLEGAL_INSTRUCTION
 

@@ -68,7 +68,7 @@ class _LaneThread:
     `_is_over`.
     """
 
-    def __init__(self, lanes: "Lanes", connector: Connector, key: LaneKey) -> None:
+    def __init__(self, lanes: Lanes, connector: Connector, key: LaneKey) -> None:
         self._lanes = lanes
         self._connector = connector
         self.key = key

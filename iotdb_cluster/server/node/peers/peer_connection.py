@@ -170,7 +170,7 @@ class Connector:
         greeting = Greeting(self.secret, self.introductions().own(), others=self._other_secrets())
         try:
             peer, proof = greeting.accepted(client.call("hello", (greeting.request(),), timeout_ms))
-        except (Unreachable, NotAuthenticated):
+        except Unreachable, NotAuthenticated:
             raise
         except RequestError as error:
             if isinstance(error, RemoteError) and error.type == ApplicationError.PROTOCOL_ERROR:

@@ -56,7 +56,7 @@ class AggregatePlan:
         self._scans: dict[GroupId, Sequence[PlannedScan]] = {}
 
     @classmethod
-    def of_each(cls, series: Sequence[KnownSeries], function: Function) -> "AggregatePlan":
+    def of_each(cls, series: Sequence[KnownSeries], function: Function) -> AggregatePlan:
         """Build a plan that applies one function to each series separately."""
         return cls(series, [StoredCall(function, (position,)) for position in range(len(series))])
 

@@ -178,7 +178,7 @@ class Accumulators:
     def arguments(self, batch: Batch, feed: Feed) -> tuple[Column, ...]:
         """Evaluate the arguments of a feed, in the types that its call takes."""
         self._guard.check()
-        return tuple(map(batch.column, feed.arguments, self._types[feed.call]))
+        return tuple(map(batch.column, feed.arguments, self._types[feed.call], strict=True))
 
     def add(self, call: int, arguments: Rows, source: Hashable) -> None:
         """Add rows in order of time to the call with this index. `source` tells its series apart."""
@@ -224,6 +224,6 @@ def aggregate_batch(
         types = [stored_type(argument, layout.kinds) for argument in arguments]
         results = accumulator(call, types, groups, rules, batch.times)
         if len(positions):
-            results.add(Rows(positions, tuple(map(batch.column, arguments, types))), None)
+            results.add(Rows(positions, tuple(map(batch.column, arguments, types, strict=True))), None)
         columns.append(results.result())
     return columns

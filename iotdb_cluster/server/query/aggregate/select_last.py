@@ -70,7 +70,7 @@ class LastSeries:
     _plans: dict[GroupId, AggregatePlan] = field(default_factory=dict)
 
     @classmethod
-    def of(cls, runs: Sequence[SeriesRun], rules: Rules, aliases: frozenset[str]) -> "LastSeries":
+    def of(cls, runs: Sequence[SeriesRun], rules: Rules, aliases: frozenset[str]) -> LastSeries:
         """Build the list from `SeriesRun`s, each of which has some devices with the same measurements.
 
         No series may occur twice. A list of measurements is processed once for all devices that share it.
@@ -105,7 +105,7 @@ class LastSeries:
             type_names=object_array(cells.type_names)[cell_of],
         )
 
-    def part(self, numbers: range) -> "LastSeries":
+    def part(self, numbers: range) -> LastSeries:
         """Return the series in a range of positions."""
         if len(numbers) == len(self.table):
             return self

@@ -35,7 +35,7 @@ class QueryRange(NamedTuple):
     def is_empty(self) -> bool:
         return self.start > self.end or self.first > self.last + 1
 
-    def until(self, time: int) -> "QueryRange":
+    def until(self, time: int) -> QueryRange:
         """Return the part of the range up to `time`. The end is capped so that the border after it cannot overflow."""
         time = min(time, GREATEST_TIME - 2)
         return self._replace(last=min(self.last, time), end=min(self.end, time))
@@ -102,7 +102,7 @@ class CellRuns:
     def run_of(self, points: Positions) -> Positions:
         return self.begins.searchsorted(points, "right") - 1
 
-    def steps(self, max_gap: int) -> tuple["Steps", Amounts]:
+    def steps(self, max_gap: int) -> tuple[Steps, Amounts]:
         """Return the `Steps` from each point to the next one, and the total held time of each run.
 
         A run is the points of one series in one cell. A value is held until the next point, but for at most `max_gap`.
@@ -134,7 +134,7 @@ class Steps(NamedTuple):
     """True if the later point is within `max_gap`."""
 
     @classmethod
-    def between(cls, earlier: Times, later: Times, max_gap: int) -> "Steps":
+    def between(cls, earlier: Times, later: Times, max_gap: int) -> Steps:
         lengths, limit = time_between(earlier, later), np.uint64(max_gap)
         is_close = lengths <= limit
         lengths[~is_close] = limit

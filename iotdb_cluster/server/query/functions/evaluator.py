@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import closing
-from typing import TypeVar
 
 from iotdb_cluster.server.query.context import BatchTooLarge, Guard
 from iotdb_cluster.server.query.functions.evaluation import Batch, Layout
@@ -11,8 +10,6 @@ from iotdb_cluster.server.query.rows import CELL_BYTES, Rows, concat_columns
 from iotdb_cluster.sql.expressions import Call, Expression
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.values import text_bytes_of
-
-T = TypeVar("T")
 
 _SIZE_FACTOR = 4
 """The factor by which a part shrinks if it does not fit, and the most by which it grows from one part to the next."""
@@ -51,7 +48,7 @@ class Evaluator:
         self._across_rows: dict[Call, Column] = {}
         self._across_rows_bytes = 0
 
-    def parts(self, compute: Callable[[Batch], T]) -> Iterator[T]:
+    def parts[T](self, compute: Callable[[Batch], T]) -> Iterator[T]:
         """Yield the results of `compute` for consecutive parts of the rows. There is at least one part.
 
         `compute` must have no effect, because it is called again with fewer rows if its values do not fit. Raises

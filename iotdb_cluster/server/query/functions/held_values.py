@@ -70,20 +70,20 @@ class _Points(NamedTuple):
     """
 
     @classmethod
-    def blank(cls, shape: tuple[int, int], dtype: DTypeLike) -> "_Points":
+    def blank(cls, shape: tuple[int, int], dtype: DTypeLike) -> _Points:
         return cls(np.zeros(shape, np.bool_), np.zeros(shape, TIME), np.zeros(shape, dtype), np.zeros(shape, np.bool_))
 
-    def take(self, places: slice | Positions | Mask | tuple[Positions | slice, Positions | slice]) -> "_Points":
+    def take(self, places: slice | Positions | Mask | tuple[Positions | slice, Positions | slice]) -> _Points:
         return _Points(self.exists[places], self.times[places], self.values[places], self.has_value[places])
 
-    def put(self, places: tuple[Positions, Positions | int], points: "_Points") -> None:
+    def put(self, places: tuple[Positions, Positions | int], points: _Points) -> None:
         for table, new in zip(self, points, strict=True):
             table[places] = new
 
-    def columns(self, columns: slice) -> "_Points":
+    def columns(self, columns: slice) -> _Points:
         return self.take((slice(None), columns))
 
-    def at(self, columns: Positions) -> "_Points":
+    def at(self, columns: Positions) -> _Points:
         return _Points(*(np.take_along_axis(each, columns, axis=1) for each in self))
 
 

@@ -2,12 +2,9 @@
 
 from collections.abc import Callable, Sequence
 from fnmatch import fnmatchcase
-from typing import TypeVar
 
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.sql.expressions import Call
-
-T = TypeVar("T")
 
 
 class ExpressionRefused(RequestError):
@@ -23,7 +20,7 @@ def check_options(call: Call, known: Sequence[str]) -> None:
             raise ExpressionRefused(f"{call.written} has no option {name[:60]!r}: it has {', '.join(known) or 'none'}")
 
 
-def option(call: Call, name: str, read: Callable[[str], T], what: str, default: T | None = None) -> T:
+def option[T](call: Call, name: str, read: Callable[[str], T], what: str, default: T | None = None) -> T:
     """Return the value of an option, parsed by `read`.
 
     `read` raises `ValueError` for a bad value, and `what` describes a good one for the error message. An option without

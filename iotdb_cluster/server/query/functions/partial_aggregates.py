@@ -180,7 +180,7 @@ class PartialAggregates:
             values = self._values(function).reshape(-1, self.grid.count)
             is_always = function is Function.COUNT or (function is Function.SUM and empty_sum_is_zero)
             masks = repeat(None) if is_always or self.count.all() else (self.count > 0).reshape(values.shape)
-            known = self._results[function, empty_sum_is_zero] = list(map(Column, values, masks))
+            known = self._results[function, empty_sum_is_zero] = list(map(Column, values, masks, strict=False))
         return known
 
     def may_round(self, function: Function, number: int) -> bool:

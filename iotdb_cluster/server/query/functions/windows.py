@@ -46,7 +46,7 @@ class Grid:
     windows: Windows | None = None
 
     @classmethod
-    def of(cls, windows: Windows | None) -> "Grid":
+    def of(cls, windows: Windows | None) -> Grid:
         """Return the grid of all windows of a query. If `windows` is None, there is one window for all points."""
         if windows is None:
             return cls(1)
@@ -54,7 +54,7 @@ class Grid:
             return cls(0, windows)
         return cls((windows.end - windows.start) // windows.step + 1, windows)
 
-    def blocks(self, columns: int) -> Iterator["Grid"]:
+    def blocks(self, columns: int) -> Iterator[Grid]:
         """Divide the windows into consecutive grids whose results, with this number of columns, fit in memory."""
         most = max(1, min(BLOCK_WINDOWS, BLOCK_CELLS // columns))
         if self.count <= most:
@@ -63,7 +63,7 @@ class Grid:
         for number in range(0, self.count, most):
             yield self.part(range(number, min(number + most, self.count)))
 
-    def part(self, numbers: range) -> "Grid":
+    def part(self, numbers: range) -> Grid:
         """Return the grid of the consecutive windows with these numbers."""
         windows = self.windows
         if windows is None or len(numbers) == self.count:
@@ -208,17 +208,17 @@ class Groups:
     lasts: Times
 
     @classmethod
-    def of(cls, grid: Grid) -> "Groups":
+    def of(cls, grid: Grid) -> Groups:
         """Return a group for each window."""
         return cls(np.full(1, grid.first, TIME) if grid.windows is None else grid.starts(), grid.lasts())
 
     @classmethod
-    def of_all(cls, grids: Sequence[Grid]) -> "Groups":
+    def of_all(cls, grids: Sequence[Grid]) -> Groups:
         """Return a group for each window of consecutive grids."""
         parts = list(map(cls.of, grids))
         return cls(np.concatenate([part.starts for part in parts]), np.concatenate([part.lasts for part in parts]))
 
-    def in_parts(self, times: Times, ends: Positions) -> "Groups":
+    def in_parts(self, times: Times, ends: Positions) -> Groups:
         """Locate these groups in each of several consecutive slices (parts) of `times`, such as the rows of devices.
 
         The result has all groups of the first part, then those of the second one, and so on, with row positions in

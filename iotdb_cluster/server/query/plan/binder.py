@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import replace
 from functools import cache, partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from iotdb_cluster.errors import StatusCode
 from iotdb_cluster.server.query.aggregate.select_last import COLUMNS as LAST_COLUMNS
@@ -88,8 +88,6 @@ _MOST_LISTED_PATTERNS = 16
 Each pattern needs a schema listing of its own, whereas single series are found for all patterns at once.
 """
 
-Part = TypeVar("Part", bound=Hashable)
-"""The key of one part of a query: a device, or the values of some tags."""
 Outputs = list[tuple[str, Expression]]
 """Selected expressions with the names of their columns."""
 
@@ -108,7 +106,7 @@ class Binder:
     their own.
     """
 
-    def __init__(self, query: Query, rules: Rules, cache: "StatementCache", *, has_samples: bool = False) -> None:
+    def __init__(self, query: Query, rules: Rules, cache: StatementCache, *, has_samples: bool = False) -> None:
         self._query = query
         self._has_samples = has_samples
         self._cache = cache
@@ -460,7 +458,7 @@ class _QueryBinder(ScopeBinder):
 
     # ---- devices and tags
 
-    def _divided(
+    def _divided[Part: Hashable](
         self,
         items: Sequence[Item],
         parts: Sequence[Part],

@@ -105,7 +105,7 @@ class DeviceBatches:
             with self._finder.context.batch(is_divisible=True):
                 batch = await self._source.read(offered, budget)
             parts = [part._replace(rows=self._answer(part.scope, part.rows, budget)) for part in batch.parts]
-        except (ExpressionRefused, BatchTooLarge):
+        except ExpressionRefused, BatchTooLarge:
             # A device whose values are too large is also computed alone in the end, a few rows or windows at a time.
             self._offers.shrink(offered.stop - offered.start)
             return empty_rows(self._types)

@@ -141,7 +141,7 @@ class MergedClasses:
                 batch = await reader.read(devices[offered], class_of[offered], budget)
                 # Nothing is added before all arguments are known, because a refused batch is read again.
                 arguments = [_arguments_of(part, of_share[part.scope], budget) for part in batch.parts]
-            except (ExpressionRefused, BatchTooLarge):
+            except ExpressionRefused, BatchTooLarge:
                 offers.shrink(offered.stop - offered.start)
                 continue
             for part, of_calls in zip(batch.parts, arguments, strict=True):

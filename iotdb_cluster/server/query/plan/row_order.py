@@ -25,7 +25,7 @@ class RowOrder:
     """The keys of a last sort over all rows. Empty if none is needed."""
 
     @classmethod
-    def of(cls, bound: BoundQuery, shown: int) -> "RowOrder":
+    def of(cls, bound: BoundQuery, shown: int) -> RowOrder:
         """Determine the order for a query. Its rows have `shown` columns, then one for each expression of ORDER BY."""
         query, scopes = bound.query, bound.scopes
         keys = _sort_columns(query, shown)

@@ -82,7 +82,7 @@ class Scope:
     keys: tuple[Expression | None, ...] = ()
     converted: frozenset[int] = frozenset()
     """The positions of the outputs whose column has a wider type, because other scopes have other numeric types."""
-    devices: tuple["Scope", ...] = ()
+    devices: tuple[Scope, ...] = ()
     """The scopes of the single devices, if GROUP BY TAGS reads each device by itself.
 
     Each of them has the condition, and all aggregates in order.
@@ -109,7 +109,7 @@ class Scope:
         relative = [part and with_paths(part, lambda path: split_series(path)[1]) for part in expressions]
         return *self.columns, *kinds, *relative
 
-    def of_device(self, device: str, group: GroupId) -> "Scope":
+    def of_device(self, device: str, group: GroupId) -> Scope:
         """Return a copy of this ALIGN BY DEVICE scope for another device with the same measurements."""
 
         def new_path(path: str) -> str:
@@ -280,7 +280,7 @@ class Scope:
         }
 
     @cached_property
-    def unweighted(self) -> "Scope | None":
+    def unweighted(self) -> Scope | None:
         """Return the scope without its time-weighted aggregates, or None if that removes all its aggregates."""
         others = tuple([call for call in self.aggregates if call.name not in WEIGHTED])
         if len(others) == len(self.aggregates):

@@ -29,7 +29,7 @@ class _DevicePart(NamedTuple):
     """The nodes after the last wildcard. They lead from the matched path (the *machine*) to the device below it."""
 
     @classmethod
-    def of(cls, path: str) -> "_DevicePart":
+    def of(cls, path: str) -> _DevicePart:
         nodes = tuple(nodes_of(path)[:-1])
         ends = [at for at, node in enumerate(nodes, 1) if is_wildcard(node)]
         end = max(ends, default=1 if is_full(path) else 0)

@@ -49,7 +49,7 @@ class DeviceMatches:
         kinds = dict(zip(self.devices, self.run_of, strict=True))
         return kinds if len(kinds) == len(self.devices) else self._runs_by_device()
 
-    def of_devices(self, devices: Container[str]) -> "DeviceMatches":
+    def of_devices(self, devices: Container[str]) -> DeviceMatches:
         kept = list(compress(count(), map(devices.__contains__, self.devices)))
         return DeviceMatches([self.devices[at] for at in kept], [self.run_of[at] for at in kept], self.runs)
 
@@ -60,7 +60,7 @@ class DeviceMatches:
             found += [KnownSeries(schema_of(device, each), group) for each in self.runs[run]]
         return tuple(found)
 
-    def in_tree_order(self, *, orders_devices: bool) -> "DeviceMatches":
+    def in_tree_order(self, *, orders_devices: bool) -> DeviceMatches:
         """Return the matches sorted as by `tree_order`.
 
         Without `orders_devices`, that order is guaranteed only among the series of each device.
@@ -83,7 +83,7 @@ class DeviceMatches:
         entries = [entries[at] for at in tree_order([path for path, _, _ in entries])]
         return DeviceMatches([device for _, device, _ in entries], [run for _, _, run in entries], list(runs))
 
-    def _with_hashed_runs(self) -> "DeviceMatches":
+    def _with_hashed_runs(self) -> DeviceMatches:
         """Return the matches with one entry for each device, and its measurements sorted as by `in_hash_order`."""
         runs: dict[Run, int] = {}
 
@@ -112,7 +112,7 @@ def _parents_among(devices: Sequence[str]) -> set[str]:
     With a dot appended, such a path is sorted right before the paths below it.
     """
     dotted = sorted([f"{device}." for device in devices])
-    return {each[:-1] for each in compress(dotted, map(str.startswith, dotted[1:], dotted))}
+    return {each[:-1] for each in compress(dotted, map(str.startswith, dotted[1:], dotted, strict=False))}
 
 
 async def find_matches(

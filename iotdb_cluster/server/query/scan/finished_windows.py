@@ -73,13 +73,13 @@ class _MemoryWindows(NamedTuple):
     starts: Times
     digests: Digests
 
-    def changed_since(self, earlier: "_MemoryWindows") -> Times:
+    def changed_since(self, earlier: _MemoryWindows) -> Times:
         """Return the starts of the windows whose rows differ between the two states of memory."""
         common, own, theirs = np.intersect1d(self.starts, earlier.starts, assume_unique=True, return_indices=True)
         unchanged = common[self.digests[own] == earlier.digests[theirs]]
         return np.setdiff1d(np.union1d(self.starts, earlier.starts), unchanged, assume_unique=True)
 
-    def between(self, first: int, last: int) -> "_MemoryWindows":
+    def between(self, first: int, last: int) -> _MemoryWindows:
         is_kept = (first <= self.starts) & (self.starts <= last)
         return _MemoryWindows(self.starts[is_kept], self.digests[is_kept])
 

@@ -203,7 +203,7 @@ class GroupTables:
         has_points = self.counts.take(places, axis=1) > 0
         are_full = np.count_nonzero(has_points, axis=1) == len(places)
         masks = [None if is_full else mask for mask, is_full in zip(has_points, are_full, strict=True)]
-        return list(map(Column, self._by_column(self._results(function)).take(places, axis=1), masks))
+        return list(map(Column, self._by_column(self._results(function)).take(places, axis=1), masks, strict=False))
 
     def _results(self, function: PartialFunction) -> Values:
         match function:

@@ -5,7 +5,7 @@ from dataclasses import replace
 from functools import partial
 from heapq import merge
 from itertools import chain, islice
-from typing import Any, TypeVar
+from typing import Any
 
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.metagroup.state import MetaState
@@ -29,11 +29,10 @@ _ROWS_PER_CHECK = 32
 Reading the clock takes about as long as listing a device.
 """
 
-T = TypeVar("T")
 _Regions = Mapping[str, Sequence[Slot]]
 """The hash slots that each database has in one data group."""
-_InGroup = Callable[[Routes, GroupId, _Regions, Listing], Coroutine[Any, Any, Sequence[T]]]
-_ReadHeld = Callable[[DataGroupMember, str, Listing, Container[Slot], QueryContext], Awaitable[T]]
+type _InGroup[T] = Callable[[Routes, GroupId, _Regions, Listing], Coroutine[Any, Any, Sequence[T]]]
+type _ReadHeld[T] = Callable[[DataGroupMember, str, Listing, Container[Slot], QueryContext], Awaitable[T]]
 
 
 class ListingReader:
@@ -42,7 +41,7 @@ class ListingReader:
     def __init__(self, finder: RouteFinder) -> None:
         self._finder = finder
 
-    async def listed(self, listing: Listing, take: Callable[[Iterator[Listed]], T]) -> T:
+    async def listed[T](self, listing: Listing, take: Callable[[Iterator[Listed]], T]) -> T:
         """Pass the rows of a listing to `take`, and return its result.
 
         `take` is called again if iterating over the rows raises `SlotMoving`.
@@ -90,7 +89,7 @@ class ListingReader:
             parts.append(found.by_path() if state.slot_map.is_spread(database) else found)
         return joined_device_runs(parts)
 
-    async def _of_regions(self, listing: Listing, in_group: _InGroup[T]) -> tuple[MetaState, dict[str, list[T]]]:
+    async def _of_regions[T](self, listing: Listing, in_group: _InGroup[T]) -> tuple[MetaState, dict[str, list[T]]]:
         """Ask each data group that may have matches. Returns the results by database, one for each of its groups."""
         wide = Pattern.of_statement(listing.pattern).wide
         is_narrow = listing.kind is Kind.SERIES and not listing.matches_below and names_device(listing.pattern)
@@ -107,7 +106,7 @@ class ListingReader:
                 regions.setdefault(database, []).append(found)
         return routes.state, regions
 
-    async def _in_member(
+    async def _in_member[T](
         self, routes: Routes, member: DataGroupMember, regions: _Regions, listing: Listing, read: _ReadHeld[T]
     ) -> Sequence[T]:
         """List each database of a data group in the replica of this node."""

@@ -286,7 +286,7 @@ class PartAggregator:
             self._of_rows(chunk, runs, table, of_columns) if table.key == ROW else next(remaining) for table in tables
         ]
 
-    def _of_rows(self, chunk: Chunk, runs: "_RowRuns", table: RunTable, of_columns: Sequence[_Runs]) -> _Runs:
+    def _of_rows(self, chunk: Chunk, runs: _RowRuns, table: RunTable, of_columns: Sequence[_Runs]) -> _Runs:
         """Aggregate the rows themselves, rather than a column: count the rows that exist for the query in each run.
 
         A run is the rows of one device in one window. Finding the existing rows may read all columns of the devices, so
@@ -350,7 +350,7 @@ class _RowRuns:
         """Return the device, the window and the rows of each run. All rows must count."""
         return WindowRows(self._chunk.parts[self._part_of, DEVICE], self._windows, self._begins, self._ends)
 
-    def only(self, kept: Positions) -> "_RowRuns | None":
+    def only(self, kept: Positions) -> _RowRuns | None:
         """Return the runs with only the rows at the ascending positions `kept`, or None if no run is left."""
         begins, ends = kept.searchsorted(self._begins), kept.searchsorted(self._ends)
         (filled,) = (ends > begins).nonzero()

@@ -1,7 +1,7 @@
 """Finds the data groups that a query must ask, and keeps that knowledge as fresh as the query needs."""
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import PathIllegal, RequestError, StatusCode
@@ -17,8 +17,6 @@ from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.patterns import ANY_NODES, Pattern
-
-T = TypeVar("T")
 
 _CACHED_ROUTES = 64
 """The maximum number of cached routes. It is small, because each keeps a whole state of the meta group in memory."""
@@ -123,7 +121,7 @@ class RouteFinder:
         await self._catch_up(routes.patterns, with_meta=False)
         return routes
 
-    async def retry_while_moving(self, read: Callable[[], Awaitable[T]]) -> T:
+    async def retry_while_moving[T](self, read: Callable[[], Awaitable[T]]) -> T:
         """Call `read`, and retry it with the newest partition table while it raises `SlotMoving` and time is left."""
         is_retry = False
 

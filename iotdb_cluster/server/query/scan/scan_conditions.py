@@ -39,7 +39,7 @@ class ScanCondition(NamedTuple):
     def test_count(self) -> int:
         return _count_of(self.values)
 
-    def together_with(self, other: "ScanCondition") -> "ScanCondition":
+    def together_with(self, other: ScanCondition) -> ScanCondition:
         """Return the condition that is true where both are."""
         spans = tuple(intersection(self.spans, other.spans))
         return ScanCondition(spans, self.values + other.values, self.is_whole and other.is_whole)

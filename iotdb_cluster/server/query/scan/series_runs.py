@@ -46,10 +46,10 @@ class SeriesRun(NamedTuple):
     def series(self) -> list[KnownSeries]:
         return [KnownSeries(schema_of(at, each), self.group) for at in self.devices for each in self.measurements]
 
-    def of_each_device(self) -> "Iterator[SeriesRun]":
+    def of_each_device(self) -> Iterator[SeriesRun]:
         return (SeriesRun((device,), self.measurements, self.group) for device in self.devices)
 
-    def where(self, keep: Iterable[bool]) -> "SeriesRun":
+    def where(self, keep: Iterable[bool]) -> SeriesRun:
         """Return the run with only the measurements for which `keep` is true."""
         kept = tuple([each for each, is_kept in zip(self.measurements, keep, strict=True) if is_kept])
         return self if len(kept) == len(self.measurements) else self._replace(measurements=kept)

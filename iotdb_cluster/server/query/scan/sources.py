@@ -122,7 +122,7 @@ class RemoteRows:
 
     def __init__(
         self,
-        sources: "Sources",
+        sources: Sources,
         series: Sequence[KnownSeries],
         wanted: int,
         test: Predicate | None,

@@ -7,7 +7,6 @@ from contextlib import closing
 from dataclasses import replace
 from functools import partial
 from itertools import islice
-from typing import TypeVar
 
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.server.query.answer import Answer, rows_answer
@@ -35,8 +34,6 @@ from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import ALIGNED, TAG, TimeseriesSchema
 from iotdb_cluster.types.ttl_rules import rule_for
-
-T = TypeVar("T")
 
 _PAGE_ROWS = 1 << 16
 _PAGE_BYTES = 1 << 24
@@ -105,10 +102,10 @@ class SchemaListing:
     def _answer(self, by_protocol: Columns, rows: Iterable[Row]) -> Answer:
         return answer_of(by_protocol[self._protocol], rows)
 
-    def _cut(self, found: Iterable[T]) -> list[T]:
+    def _cut[T](self, found: Iterable[T]) -> list[T]:
         return list(islice(found, self._statement.offset, self._end))
 
-    async def _listed(self, listing: Listing, take: Callable[[Iterable[Listed]], T]) -> T:
+    async def _listed[T](self, listing: Listing, take: Callable[[Iterable[Listed]], T]) -> T:
         if (sees := self._sees) is None:
             return await self._catalog.listings.listed(listing, take)
         return await self._catalog.listings.listed(listing, lambda rows: take(row for row in rows if sees(row.path)))
@@ -207,7 +204,7 @@ class SchemaListing:
             found.append(row if len(seen) == row.matches else row._replace(matches=len(seen), run=seen))
         return found
 
-    async def _series(self, take: Callable[[Iterable[Listed]], T]) -> T:
+    async def _series[T](self, take: Callable[[Iterable[Listed]], T]) -> T:
         wanted, pattern = self._statement.filter, self._pattern
         active = await self._last_times(pattern, wanted.condition) if isinstance(wanted, TimeFilter) else None
         times = await self._last_times(pattern) if self._statement.latest_first else None
@@ -237,7 +234,7 @@ class SchemaListing:
             raise RequestError(f"WHERE {wanted.subject} is not supported", code=StatusCode.SQL_PARSE_ERROR)
         return value is not None and _meets(value, wanted)
 
-    async def _devices(self, take: Callable[[Iterable[Listed]], T]) -> T:
+    async def _devices[T](self, take: Callable[[Iterable[Listed]], T]) -> T:
         wanted, active = self._statement.filter, None
         if isinstance(wanted, TimeFilter):
             times, is_whole = push_down(wanted.condition, {}, CURRENT)

@@ -51,7 +51,7 @@ class EmptyWindows:
         reader: WindowReader,
         sources: Sequence[KnownSeries],
         pending: range,
-    ) -> "EmptyWindows":
+    ) -> EmptyWindows:
         schedule, select = statement.schedule, statement.query
         has_results = select.grouping is not None and (select.fill is not None or query.reach.max_gap > 0)
         if not has_results:

@@ -71,11 +71,11 @@ class PlacedBlock:
         ends = np.frombuffer(self.block.row_ends, ENDS)
         return self.rows[ends[low - 1] if low else 0 : ends[high - 1]], counts_of(ends[:high])[low:]
 
-    def of_devices(self, places: Sequence[int]) -> "PlacedBlock":
+    def of_devices(self, places: Sequence[int]) -> PlacedBlock:
         """Return a block with only the rows of the devices at these ascending positions."""
         return self.divided([np.array(places, np.intp)])[0]
 
-    def divided(self, shares: Sequence[Positions]) -> "list[PlacedBlock]":
+    def divided(self, shares: Sequence[Positions]) -> list[PlacedBlock]:
         """Split the block into one block per share.
 
         A share lists ascending positions of devices, and shares do not overlap.
@@ -172,7 +172,7 @@ class RowNames:
     """True if all device paths are valid, and already spelled as the database stores them."""
 
     @classmethod
-    def of(cls, devices: Sequence[str], measurements: Sequence[Sequence[str]]) -> "RowNames":
+    def of(cls, devices: Sequence[str], measurements: Sequence[Sequence[str]]) -> RowNames:
         lists: dict[tuple[str, ...], int] = {}
         list_of = [lists.setdefault(tuple(names), len(lists)) for names in measurements]
         return cls(devices, Shapes.of(list(lists)), np.array(list_of, np.int64))

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from iotdb_cluster.errors import MetadataRefused, RequestError
 from iotdb_cluster.server.query.functions.sql_types import SqlType, stored_as
@@ -21,10 +21,8 @@ from iotdb_cluster.types.write_rules import CURRENT_WRITES
 
 _LIMITS = {DataType.INT32: 1 << 31, DataType.INT64: 1 << 63, LogicalType.TIMESTAMP: 1 << 63}
 
-Row = TypeVar("Row")
 
-
-class StatementRows(NamedTuple, Generic[Row]):
+class StatementRows[Row](NamedTuple):
     """The rows of an INSERT that can be written, and the error of the first row that cannot."""
 
     rows: Sequence[Row]

@@ -114,4 +114,4 @@ class PreparedWrites:
 
 def _have_same_version(one: MetaState, other: MetaState) -> bool:
     # All parts are immutable, so a part that has changed is another object.
-    return one is other or all(map(is_, _READ_PARTS(one), _READ_PARTS(other)))
+    return one is other or all(map(is_, _READ_PARTS(one), _READ_PARTS(other), strict=True))

@@ -46,7 +46,7 @@ class CopiedPoints:
             self._of_device.setdefault(device, {})[measurement] = copy, types[source]
 
     @classmethod
-    def of(cls, bound: BoundQuery, copies: Sequence[Copy]) -> "CopiedPoints | None":
+    def of(cls, bound: BoundQuery, copies: Sequence[Copy]) -> CopiedPoints | None:
         """Return the points of a query that selects many plain series by time alone, and None for any other query.
 
         No target may be a source, because a later page of the scan would see what the earlier ones have written.

@@ -333,7 +333,7 @@ async def _with_reported_changes(node: NodeParts, now: int, deadline: Deadline) 
             for database, until in unconfirmed.items():
                 if await expiries.has_reported(database, until, patience):
                     confirmed.add(database)
-        except (NoLeader, OutcomeUnknown):
+        except NoLeader, OutcomeUnknown:
             return state
         if not confirmed.issuperset(unconfirmed):
             await expiries.pause_for_reports()

@@ -6,7 +6,7 @@ from iotdb_cluster.cluster.replication.waiting import Outcome
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.ingest.layout import RowBlocks, blocks_of_plans, with_exact_texts
-from iotdb_cluster.server.requests.ingest.literals import LiteralRows, Row, StatementRows
+from iotdb_cluster.server.requests.ingest.literals import LiteralRows, StatementRows
 from iotdb_cluster.server.requests.ingest.time_units import with_likely_times
 from iotdb_cluster.server.requests.ingest.typed_rows import blocks_of_typed_rows
 from iotdb_cluster.server.requests.statements.insert_collisions import InsertCollisions
@@ -69,7 +69,7 @@ class InsertStatements:
         if outcome is not None:
             raise outcome
 
-    async def _write(
+    async def _write[Row](
         self,
         statements: Sequence[sql.InsertRows],
         rows_of: Callable[[sql.InsertRows], StatementRows[Row]],

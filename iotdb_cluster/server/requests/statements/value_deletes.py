@@ -15,7 +15,6 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import closing
 from functools import partial
 from itertools import groupby, islice
-from typing import TypeVar
 
 from iotdb_cluster.errors import NO_EFFECT_CODES, ChangeRunning, OutcomeUnknown, RequestError, SlotMoving, TypeChanged
 from iotdb_cluster.server.query.context import QueryContext
@@ -41,7 +40,6 @@ _WATCHED_DEVICES = 1_000
 _CONFLICTS_MAX = 100
 """How often the devices of one watch may be written meanwhile before the statement gives up."""
 
-T = TypeVar("T")
 Matches = Mapping[str, DeviceMatches]
 
 
@@ -135,7 +133,7 @@ class ValueDelete:
     def _targets_of(self, matches: Matches) -> Targets:
         return {device: self._targets[device] for device in matches}
 
-    async def _read(self, read: Callable[[MatchingRows], Awaitable[T]]) -> T:
+    async def _read[T](self, read: Callable[[MatchingRows], Awaitable[T]]) -> T:
         """Run a read that sees everything acknowledged so far, and repeat it if its series move or are widened."""
         node, update = self._node, self._update
 

@@ -71,7 +71,7 @@ def plain_tablet(tablet: Tablet, encodings: Sequence[int], compression: int, max
         values = _Columns(_decompressed(tablet.values, compression, max_bytes), rows)
         return tablet._replace(
             times=b"".join([times.read(DataType.INT64, encodings[0]), times.rest()]),
-            values=b"".join([*map(values.read, stored, encodings[1:]), values.rest()]),
+            values=b"".join([*map(values.read, stored, encodings[1:], strict=False), values.rest()]),
         )
     except (IndexError, ValueError, OSError, struct.error, zlib.error, lzma.LZMAError) as error:
         raise MalformedInput(f"{tablet.device}: the encoded tablet is damaged or cut off ({error})") from None
@@ -93,7 +93,7 @@ def _decompressed(data: bytes, compression: int, max_bytes: int) -> bytes:
         # Arrow does not say how much of the buffer it has filled. It has filled all if a smaller one is refused.
         try:
             plain = codec.decompress(data, size - 1, asbytes=True)
-        except (OSError, pa.ArrowInvalid):
+        except OSError, pa.ArrowInvalid:
             plain = codec.decompress(data, size, asbytes=True)
     else:
         raise Unsupported(f"tablets with the compressor {compression} are not supported: {_ADVICE}")

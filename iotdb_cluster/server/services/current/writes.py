@@ -129,7 +129,7 @@ class CurrentWriteService:
         check_lengths(
             devices=request.prefixPaths, measurements=names, types=types, sizes=sizes, times=times, values=values
         )
-        tablets = list(map(Tablet, request.prefixPaths, names, types, sizes, times, values))
+        tablets = list(map(Tablet, request.prefixPaths, names, types, sizes, times, values, strict=False))
         rows = blocks_of_tablets(tablets, is_aligned=bool(request.isAligned))
         return await self._insert(rows, session, is_about_many=True)
 

@@ -12,7 +12,7 @@ import json
 import zlib
 from collections.abc import Iterable, Mapping
 from threading import Lock
-from typing import Any, TypeVar
+from typing import Any
 
 import structlog
 
@@ -33,7 +33,6 @@ _CRC_BYTES = 4
 _VERDICTS = "verdicts"
 """The JSON key of the verdicts, beside those of the databases. No database has this name: each begins with `root`."""
 
-T = TypeVar("T")
 Spans = tuple[MarkedSpan, ...]
 
 
@@ -145,7 +144,7 @@ class Disputes:
         self.request_comparison()
 
 
-def _without(by_database: Mapping[str, T], database: str) -> dict[str, T]:
+def _without[T](by_database: Mapping[str, T], database: str) -> dict[str, T]:
     return {path: value for path, value in by_database.items() if path != database}
 
 

@@ -112,7 +112,7 @@ class CompactionJob(Job):
             self._inputs = [(file, self._access.index_of(file)) for file in task.choice.files]
             written = self._write_all()
             checksums = prove_compaction(visible, self._inputs, written, task.files, self._access.index_of)
-        except (_Stopped, FileDamaged):
+        except _Stopped, FileDamaged:
             self._place.remove_planned(self._planned)
             return
         except JobFailed:

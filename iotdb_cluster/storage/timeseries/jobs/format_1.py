@@ -150,7 +150,7 @@ class _Converter:
             if written is not None:
                 yield written[0]
 
-    def _outputs(self, old: "_OldFile") -> dict[_Output, list[str]]:
+    def _outputs(self, old: _OldFile) -> dict[_Output, list[str]]:
         """Distribute the devices of a file over new files. Usually there is one.
 
         Two columns may get the same name in the new spelling, if they belong to different devices or to a deleted
@@ -167,7 +167,7 @@ class _Converter:
         return outputs
 
     def _rows(
-        self, old: "_OldFile", output: _Output, devices: frozenset[str], deletions: Sequence[Deletion]
+        self, old: _OldFile, output: _Output, devices: frozenset[str], deletions: Sequence[Deletion]
     ) -> Iterator[DeviceRows]:
         row_target = self._place.settings.rows_per_row_group_with(len(output.columns))
         for found in old.rows(devices, output.columns):

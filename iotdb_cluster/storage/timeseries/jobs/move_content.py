@@ -53,11 +53,11 @@ class MoveContent:
     def size_bytes(self) -> int:
         return sum(file.size for file in self.files)
 
-    def without_files(self) -> "MoveContent":
+    def without_files(self) -> MoveContent:
         """Return the content without files and deletions, which may differ between the replicas of the source."""
         return replace(self, databases=tuple(replace(each, files=()) for each in self.databases), deletions=())
 
-    def with_files_of(self, own: "MoveContent") -> "MoveContent | None":
+    def with_files_of(self, own: MoveContent) -> MoveContent | None:
         """Return this content with the files and deletions of `own`, the same move as another replica has it.
 
         Return None if that replica lacks one of the databases.
@@ -78,7 +78,7 @@ class MoveContent:
 
     @staticmethod
     @lru_cache(4)
-    def decode(data: bytes) -> "MoveContent":
+    def decode(data: bytes) -> MoveContent:
         """Decode the result of `encode`. Raise `MalformedInput` if it is damaged.
 
         The result is cached, because several steps of a move decode the same log entry.

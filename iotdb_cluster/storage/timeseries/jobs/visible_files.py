@@ -61,7 +61,7 @@ class Selection:
     names: frozenset[str]
 
     @classmethod
-    def all_of(cls, files: Sequence[Indexed]) -> "Selection":
+    def all_of(cls, files: Sequence[Indexed]) -> Selection:
         devices = frozenset[str]().union(*[index.devices for _, index in files])
         return cls(devices, frozenset[str]().union(*[index.columns for _, index in files]))
 

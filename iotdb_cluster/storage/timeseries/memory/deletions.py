@@ -91,7 +91,7 @@ class Deletion:
         """
         return self.since == LEAST_TIME and self.until in expiry_times and self.listed is None
 
-    def covers(self, other: "Deletion") -> bool:
+    def covers(self, other: Deletion) -> bool:
         """Return True if this deletion includes every timestamp, bucket and device of `other`.
 
         Paths are not compared. Exceptions are compared as texts, so `other` must list each of this deletion's. A

@@ -346,7 +346,7 @@ class MemoryTable:
         self._row_devices = set()
         return self._append(arrays_of_rows(rows), self.clean) - before
 
-    def put_back(self, older: "MemoryTable") -> int:
+    def put_back(self, older: MemoryTable) -> int:
         """Move the rows of the memtable `older`, whose flush has failed, in front of this table's rows.
 
         Return the bytes that this table gained.

@@ -88,7 +88,7 @@ class Catalog:
     page_files: Mapping[CatalogPage, PageFile] = field(default_factory=dict)
 
     @classmethod
-    def of(cls, manifest: Manifest, settings: StoreSettings) -> "Catalog":
+    def of(cls, manifest: Manifest, settings: StoreSettings) -> Catalog:
         """Convert a plain manifest to a catalog, by dividing its files into partitions."""
         file_sets = {database.path: FileSet.of(database.files, settings) for database in manifest.databases}
         databases = tuple(replace(database, files=()) for database in manifest.databases)
@@ -111,7 +111,7 @@ class Catalog:
         databases = [replace(each, files=tuple(self.file_sets[each.path].between())) for each in self.root.databases]
         return replace(self.root, databases=tuple(databases))
 
-    def with_files(self, database: str, files: FileSet) -> "Catalog":
+    def with_files(self, database: str, files: FileSet) -> Catalog:
         return replace(self, file_sets={**self.file_sets, database: files})
 
     def needed_deletions(self) -> tuple[Deletion, ...]:

@@ -78,7 +78,7 @@ class Scaling(NamedTuple):
         return SCALING_CHARACTERS[(DIGITS_MAX + 1) * self.formula + self.digits]
 
     @classmethod
-    def named(cls, character: str) -> "Scaling":
+    def named(cls, character: str) -> Scaling:
         """Return the scaling that one of `SCALING_CHARACTERS` names."""
         formula, digits = divmod(SCALING_CHARACTERS.index(character), DIGITS_MAX + 1)
         return cls(digits, Formula(formula))
@@ -189,7 +189,7 @@ def scalings_for(
     return scalings
 
 
-def _scaling_if_smaller(values: Values, estimate: "Estimate", *, has_dictionary: bool) -> Scaling | None:
+def _scaling_if_smaller(values: Values, estimate: Estimate, *, has_dictionary: bool) -> Scaling | None:
     if estimate.bits > _WORTHWHILE_SHARE * 8 * values.itemsize:
         return None
     # Counting the different values takes longer than scaling them. The small sample often has enough of them.

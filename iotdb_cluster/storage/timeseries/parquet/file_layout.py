@@ -60,14 +60,14 @@ class _Family:
     rows: float
     cells: float
 
-    def is_similar(self, other: "_Family") -> bool:
+    def is_similar(self, other: _Family) -> bool:
         if self.columns.isdisjoint(other.columns):
             return False
         columns = self.columns | other.columns
         is_used = self.cells + other.cells >= _SIMILAR * (self.rows + other.rows) * len(columns)
         return is_used and fits_one_file(columns)
 
-    def add(self, other: "_Family") -> None:
+    def add(self, other: _Family) -> None:
         self.columns |= other.columns
         self.devices += other.devices
         self.rows += other.rows

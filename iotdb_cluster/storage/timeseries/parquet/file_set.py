@@ -109,7 +109,7 @@ class FileSet:
         self.pages = tuple(pages)
 
     @classmethod
-    def of(cls, files: Iterable[DataFile], settings: StoreSettings) -> "FileSet":
+    def of(cls, files: Iterable[DataFile], settings: StoreSettings) -> FileSet:
         """Build a set from a plain list of files, by dividing them into partitions."""
         return cls(settings).replaced((), files, PartitionState.DEFERRED)
 
@@ -185,7 +185,7 @@ class FileSet:
             for file in page.files
         )
 
-    def changes_since(self, earlier: "FileSet") -> tuple[list[DataFile], list[DataFile]]:
+    def changes_since(self, earlier: FileSet) -> tuple[list[DataFile], list[DataFile]]:
         """Return the files that only `earlier` has, and those that only this set has.
 
         A file whose entry was replaced, for example to update its `FileFacts`, is in both lists.
@@ -299,7 +299,7 @@ class FileSet:
         removed: Iterable[DataFile],
         added: Iterable[DataFile],
         state: PartitionState | None = PartitionState.CHANGED,
-    ) -> "FileSet":
+    ) -> FileSet:
         """Return a set in which some files are removed and others are added.
 
         An affected partition may be halved if it now has too many cells (see `divided`), and partitions that an added
@@ -316,7 +316,7 @@ class FileSet:
                 _, last = files.span_at(tile.min_time)
         return files._replaced(list(removed), added, state)
 
-    def _without_borders(self, first: int, last: int) -> "FileSet":
+    def _without_borders(self, first: int, last: int) -> FileSet:
         """Return a set in which one partition covers a whole time range.
 
         A tile (a file that is sorted by series) must lie in one partition, but one that arrives by a copy or a move may
@@ -329,7 +329,7 @@ class FileSet:
         files = sorted([file for partition in partitions for file in partition.files], key=OLDEST_FIRST)
         return self.with_partitions(partitions, [Partition(*span, tuple(files))])
 
-    def _replaced(self, removed: list[DataFile], added: list[DataFile], state: PartitionState | None) -> "FileSet":
+    def _replaced(self, removed: list[DataFile], added: list[DataFile], state: PartitionState | None) -> FileSet:
         gone = {file.name for file in removed}
         touched = {each.span: each for each in self._partitions_of([*removed, *added])}
         files = {span: [file for file in each.files if file.name not in gone] for span, each in touched.items()}
@@ -369,11 +369,11 @@ class FileSet:
         for at, own in by_span.items():
             yield Partition(*spans[at], tuple(own), state)
 
-    def with_states(self, states: Mapping[Partition, PartitionState]) -> "FileSet":
+    def with_states(self, states: Mapping[Partition, PartitionState]) -> FileSet:
         changed = {partition: state for partition, state in states.items() if state is not partition.state}
         return self.with_partitions(changed, [replace(partition, state=state) for partition, state in changed.items()])
 
-    def with_partitions(self, removed: Iterable[Partition], added: Iterable[Partition]) -> "FileSet":
+    def with_partitions(self, removed: Iterable[Partition], added: Iterable[Partition]) -> FileSet:
         """Return a set in which some partitions are removed and others are added.
 
         The added partitions must not overlap each other, or those that stay.

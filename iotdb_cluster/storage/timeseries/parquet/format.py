@@ -265,7 +265,7 @@ class FileIndex:
         positions = [at for at, data_type in enumerate(self.types, len(FIXED_COLUMNS)) if data_type is DataType.TEXT]
         return [self.leaves[at] for at in positions] if self.form is FileForm.SCALED else positions
 
-    def scaled_by(self, digits: Iterable[str]) -> "FileIndex":
+    def scaled_by(self, digits: Iterable[str]) -> FileIndex:
         """Return a copy of this index for a file with scaled decimals. `digits` has the scalings of each row group."""
         return replace(self, form=FileForm.SCALED, digits=tuple(map(sys.intern, digits)), leaves=_leaves(self.types))
 
@@ -286,7 +286,7 @@ class FileIndex:
         position, data_type = self.columns.get(key[0], (0, None))
         return position if data_type is key[1] else self.doubled.get(key)
 
-    def for_device(self, device: str) -> "FileIndex":
+    def for_device(self, device: str) -> FileIndex:
         """Return an index in which each measurement has only the column that holds this device's values.
 
         It differs from this index only for a file of release 0.8.0 that stores a measurement with several types.

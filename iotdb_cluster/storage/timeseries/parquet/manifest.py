@@ -101,7 +101,7 @@ class DataFile:
         """Path inside the group's directory."""
         return f"{self.database}/{self.name}"
 
-    def with_clean(self, clean: int) -> "DataFile":
+    def with_clean(self, clean: int) -> DataFile:
         """Return the entry with another `clean`, the number of the last deletion that was applied to the file.
 
         This is needed, for example, when deletions are renumbered. If the number is the same, no copy is made.
@@ -132,7 +132,7 @@ class DatabaseContent:
     watches: Watches = field(default_factory=Watches)
     least_run_index: int = 0
 
-    def lost_since(self, other: "DatabaseContent") -> list[MarkedSpan]:
+    def lost_since(self, other: DatabaseContent) -> list[MarkedSpan]:
         """Return the time ranges of the file losses that this content records, and `other` does not."""
         return [span for loss in self.losses if loss not in other.losses for span in loss.spans]
 
@@ -212,7 +212,7 @@ class Manifest:
         return framed(self.version, "".join(self.json_pieces()))
 
     @classmethod
-    def decode(cls, data: bytes) -> "Manifest":
+    def decode(cls, data: bytes) -> Manifest:
         """Decode the result of `encode`. Raise `UnknownVersion`, or `MalformedInput` with the offset of the damage."""
         version, body = unframed(data)
         if version == CATALOG_VERSION:
@@ -301,7 +301,7 @@ def _names_known_format(body: bytes) -> bool:
     """
     try:
         return whole_number(json.loads(body)["format"]) <= NEWEST_FORMAT
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         return False
 
 

@@ -154,7 +154,7 @@ class _Loads:
         self._first = min([load.first for load in loads], default=0)
         self._last = max([load.last for load in loads], default=0)
 
-    def within(self, span: Span) -> "_Loads":
+    def within(self, span: Span) -> _Loads:
         first, last = span
         if not self.loads or (first <= self._first and self._last <= last):
             return self

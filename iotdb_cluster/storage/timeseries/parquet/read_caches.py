@@ -30,7 +30,7 @@ class ReadCache:
         self._entries = _Entries()
         self._section = object()
 
-    def new_section(self) -> "ReadCache":
+    def new_section(self) -> ReadCache:
         """A cache that shares the memory and the limit of this one, but none of its keys.
 
         A store that is dropped and made again has the same directory, and gives other files the same names. So the new

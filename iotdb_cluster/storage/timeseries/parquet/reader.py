@@ -259,7 +259,7 @@ class FileReader:
         """True if a measurement has a value in every row of `part`, which is one device's rows in a row group."""
         return self.index.fill_of(part, measurement) == Fill.ALL
 
-    def has_statistics(self, rows: "int | Positions") -> "bool | Mask":
+    def has_statistics(self, rows: int | Positions) -> bool | Mask:
         """Tell whether a device with this many rows in a row group has statistics there. `rows` may be an array."""
         return rows >= (self.index.statistics_rows or self.file.rows + 1)
 

@@ -3,13 +3,9 @@
 from collections import OrderedDict
 from collections.abc import Callable
 from threading import Lock
-from typing import Generic, TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
-class SizedCache(Generic[K, V]):
+class SizedCache[K, V]:
     """Calls `function`, and keeps its most recently used results while their sizes add up to at most `limit`.
 
     `size_of` tells the size from the argument. The latest result stays, however large it is. Any thread may use it.

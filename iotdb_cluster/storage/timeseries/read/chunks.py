@@ -350,7 +350,7 @@ def _common(own: tuple[str, ...], wanted: tuple[str, ...]) -> tuple[Positions, P
     if wanted and own[(low := bisect_left(own, wanted[0])) : low + len(wanted)] == wanted:
         return np.arange(low, low + len(wanted)), np.arange(len(wanted))
     nearest = np.fromiter(map(bisect_left, repeat(own), wanted, repeat(0), repeat(len(own) - 1)), np.int64, len(wanted))
-    is_there = np.fromiter(map(eq, map(own.__getitem__, nearest.tolist()), wanted), np.bool_, len(wanted))
+    is_there = np.fromiter(map(eq, map(own.__getitem__, nearest.tolist()), wanted, strict=True), np.bool_, len(wanted))
     return nearest[is_there], np.flatnonzero(is_there)
 
 

@@ -146,7 +146,7 @@ class DatabaseReader:
         is_unread = [name != WILDCARD and name not in measurements for name in self.lookup.measurements]
         self._is_unread = np.array(is_unread) if any(is_unread) else None
 
-    def over(self, rows: DeviceRows) -> "DatabaseReader":
+    def over(self, rows: DeviceRows) -> DatabaseReader:
         """Return a reader of the same devices whose only data is `rows`, which must already be merged."""
         view = DatabaseView(self.database, self.devices, NO_FILES, (MemoryBlock(rows, 0),), ())
         return DatabaseReader(view, self._access)

@@ -25,7 +25,7 @@ class DatabaseDeletions(NamedTuple):
     expiry_times: frozenset[int] = frozenset()
 
     @classmethod
-    def of(cls, root: Manifest, path: str) -> "DatabaseDeletions":
+    def of(cls, root: Manifest, path: str) -> DatabaseDeletions:
         deletions = [deletion for deletion in root.deletions if concerns(deletion, path)]
         times = (each.device_expiry.all_times(each.expired) for each in root.databases if each.path == path)
         return cls(deletions, root.next_deletion - 1, next(times, frozenset()))

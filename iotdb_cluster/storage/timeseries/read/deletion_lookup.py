@@ -37,7 +37,7 @@ class Hits(NamedTuple):
     """The position of the deleted measurement in `DeletionLookup.measurements`."""
     numbers: Positions
 
-    def where(self, is_kept: Mask) -> "Hits":
+    def where(self, is_kept: Mask) -> Hits:
         return Hits(*(column[is_kept] for column in self))
 
 

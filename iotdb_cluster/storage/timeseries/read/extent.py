@@ -21,7 +21,7 @@ class Extent:
     rows_in_files: int = 0
     rows_in_memory: int = 0
 
-    def with_more(self, other: "Extent") -> "Extent":
+    def with_more(self, other: Extent) -> Extent:
         """Return the sum of this extent and another one. A file that is in both counts once."""
         return Extent(
             self.files | other.files,

@@ -53,7 +53,7 @@ class LastPoints:
         self.values: dict[DataType, Values] = {data_type: blank(len(series), data_type) for data_type in types}
         """One array of values for each data type. Each series has its value in the array of its own type."""
 
-    def put(self, positions: Positions, other: "LastPoints") -> None:
+    def put(self, positions: Positions, other: LastPoints) -> None:
         """Copy the points of `other` into this object. `positions` says where each series of `other` is here."""
         self.is_found[positions], self.times[positions] = other.is_found, other.times
         for data_type, values in other.values.items():

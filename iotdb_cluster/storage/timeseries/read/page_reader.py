@@ -6,7 +6,7 @@ The terms *chunk* and *part* are explained in `chunks.py`.
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import numpy as np
 
@@ -36,8 +36,6 @@ from iotdb_cluster.storage.timeseries.read.visible_cells import existing_rows, v
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
-
-Page = TypeVar("Page")
 
 _SHRINK = 4
 """The divisor by which a page of aggregates or newest rows shrinks when its strings are too long."""
@@ -83,7 +81,7 @@ class PageStrings:
             raise TextsTooLong(self._cells)
 
 
-def fitting_page(read: Callable[[PageLimits], Page], limits: PageLimits) -> Page:
+def fitting_page[Page](read: Callable[[PageLimits], Page], limits: PageLimits) -> Page:
     """Read a page, with fewer and fewer cells as long as its strings are too long."""
     while True:
         try:
@@ -272,7 +270,7 @@ class PageReader:
             return count, end
         return most, Position(int(devices[most]), int(times[most]))
 
-    def _copy(self, chunk: Chunk, rows: Positions, targets: Positions, builder: "_PageBuilder") -> None:
+    def _copy(self, chunk: Chunk, rows: Positions, targets: Positions, builder: _PageBuilder) -> None:
         """Copy some rows of a chunk to their rows in the page."""
         if not len(rows):
             return
@@ -290,7 +288,7 @@ class PageReader:
             exists = existing_rows(self.reader, chunk, self.columns.row_rule)
             builder.exists[target if exists is None else targets[exists[source]]] = True
 
-    def _keys_in(self, chunk: Chunk, builder: "_PageBuilder") -> list[ColumnKey]:
+    def _keys_in(self, chunk: Chunk, builder: _PageBuilder) -> list[ColumnKey]:
         """The columns of the page that a chunk may have values for."""
         devices = self.in_request[chunk.parts[:, DEVICE]]
         if len(devices) == 1 and isinstance(chunk.source, FileSource) and chunk.source.file.is_tile:

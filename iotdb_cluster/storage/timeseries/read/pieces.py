@@ -148,7 +148,7 @@ class Segment:
             return None
         return part if (part.min_time, part.max_time) == (self.first, self.last) else None
 
-    def load(self, max_bytes: int) -> "tuple[Points, Segment | None]":
+    def load(self, max_bytes: int) -> tuple[Points, Segment | None]:
         """Decode the segment's points, and return them with the undecoded rest of the segment, if any.
 
         There is a rest only if the strings of a file exceed `max_bytes`.

@@ -66,10 +66,10 @@ class _Piece(NamedTuple):
     times: Times
     columns: SparseColumns
 
-    def where(self, keep: Mask) -> "_Piece":
+    def where(self, keep: Mask) -> _Piece:
         return self if keep.all() else _Piece(self.devices[keep], self.times[keep], self.columns.where(keep))
 
-    def before(self, end: Position) -> "_Piece":
+    def before(self, end: Position) -> _Piece:
         return self.where((self.devices < end.device) | ((self.devices == end.device) & (self.times < end.time)))
 
     def loads(self, limits: PageLimits) -> np.ndarray:

@@ -20,11 +20,11 @@ class FileBatch(NamedTuple):
     files: Sequence[DataFile]
 
     @classmethod
-    def of(cls, first: int, last: int, files: Iterable[DataFile]) -> "FileBatch":
+    def of(cls, first: int, last: int, files: Iterable[DataFile]) -> FileBatch:
         """Create a batch from distinct files in any order."""
         return cls(first, last, sorted(files, key=OLDEST_FIRST))
 
-    def narrowed(self, first: int, last: int) -> "FileBatch":
+    def narrowed(self, first: int, last: int) -> FileBatch:
         return FileBatch(first, last, [file for file in self.files if file.min_time <= last and first <= file.max_time])
 
 

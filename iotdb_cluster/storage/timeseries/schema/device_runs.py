@@ -42,11 +42,11 @@ class DeviceRuns(NamedTuple):
     runs: Sequence[Run]
     """The runs. Some may be equal, or have no entry."""
 
-    def sorted_by(self, order: Positions) -> "DeviceRuns":
+    def sorted_by(self, order: Positions) -> DeviceRuns:
         """Return the entries at these positions."""
         return DeviceRuns(list(map(self.devices.__getitem__, order.tolist())), self.run_of[order], self.runs)
 
-    def by_path(self) -> "DeviceRuns":
+    def by_path(self) -> DeviceRuns:
         """Sort the entries by the nodes of their devices. The entries of each device keep their order."""
         keys = sort_keys_of(self.devices)
         return self.sorted_by(np.array(sorted(range(len(keys)), key=keys.__getitem__), np.int64))
@@ -62,7 +62,7 @@ class DeviceRuns(NamedTuple):
         devices, device_of = numbered(self.devices)
         runs = tuple(self.run_of[device_of.argsort(kind="stable")].tolist())
         ends = np.bincount(device_of).cumsum().tolist()
-        return devices, *numbered(list(map(runs.__getitem__, map(slice, [0, *ends], ends))))
+        return devices, *numbered(list(map(runs.__getitem__, map(slice, [0, *ends], ends, strict=False))))
 
 
 def joined_device_runs(parts: Sequence[DeviceRuns]) -> DeviceRuns:

@@ -66,7 +66,7 @@ class SchemaMark:
     def wants_rewrite(self) -> bool:
         return self.size > 2 * self.compact_bytes + _REWRITE_BYTES
 
-    def after(self, data: bytes) -> "SchemaMark":
+    def after(self, data: bytes) -> SchemaMark:
         """Return the mark of the file after `data` is appended to it."""
         return SchemaMark(self.name, self.size + len(data), zlib.crc32(data, self.crc32), self.compact_bytes)
 
@@ -119,7 +119,7 @@ class SchemaJournal:
     def changes(self) -> Sequence[Change]:
         return self._changes
 
-    def put_back(self, earlier: "SchemaJournal") -> None:
+    def put_back(self, earlier: SchemaJournal) -> None:
         """Put the changes of a failed flush back in front of the newer ones."""
         self._changes = [*earlier.changes, *self._changes]
         self.size_bytes += earlier.size_bytes

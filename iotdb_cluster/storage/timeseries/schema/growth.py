@@ -38,7 +38,7 @@ class _Kind(NamedTuple):
     def get(self, name: str) -> Measurement | None:
         return self.changed.get(name) or self.base.measurements.get(name)
 
-    def after(self, added: Sequence[Measurement], replaced: Sequence[Measurement] = ()) -> "_Kind":
+    def after(self, added: Sequence[Measurement], replaced: Sequence[Measurement] = ()) -> _Kind:
         return _Kind(
             self.base,
             {**self.changed, **{each.name: each for each in added}},

@@ -94,13 +94,13 @@ class Listed(NamedTuple):
     more_devices: Sequence[str] = ()
     """With `joins_devices`, the devices after `path` that have the same matching measurements (`run`)."""
 
-    def single_series(self) -> Iterator["Listed"]:
+    def single_series(self) -> Iterator[Listed]:
         """Yield a separate row for each of the measurements in `run`."""
         for measurement in self.run:
             schema = schema_of(self.path, measurement)
             yield Listed(self.created, schema.path, Kind.SERIES, 1, schema)
 
-    def as_run(self) -> "Listed":
+    def as_run(self) -> Listed:
         """Convert the row of one series into the form of `Listing.in_runs`: its device's path, with one measurement."""
         assert self.schema is not None, "only series form runs"
         return Listed(self.created, split_series(self.path)[0], Kind.SERIES, 1, None, (measurement_of(self.schema),))

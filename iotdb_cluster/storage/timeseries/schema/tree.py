@@ -128,7 +128,7 @@ class Device:
         """
         names = self.template.measurements
         if wanted == WILDCARD:
-            return map(Series, map(partial(schema_of, self.path), names.values()), self.created)
+            return map(Series, map(partial(schema_of, self.path), names.values()), self.created, strict=False)
         if or_alias and wanted not in names:
             wanted = self.template.aliases.get(wanted, wanted)
         return (self.series(wanted),) if wanted in names else ()

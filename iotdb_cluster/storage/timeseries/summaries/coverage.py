@@ -64,7 +64,7 @@ class Coverage:
         mirrored = [SummarizedSpan(~span.last, ~span.first, span.summary) for span in reversed(self._summarized)]
         return SilenceSearch(mirrored, is_mirrored=True)
 
-    def updated(self, summaries: Sequence[Summary], earlier: FileSet, files: FileSet) -> "Coverage":
+    def updated(self, summaries: Sequence[Summary], earlier: FileSet, files: FileSet) -> Coverage:
         """Return the coverage for new `summaries` and `files`, given that this one is for the files `earlier`.
 
         Only new summaries, and those near changed files, are compared again.

@@ -71,7 +71,7 @@ class SourceFile(NamedTuple):
     max_time: int
 
     @classmethod
-    def of(cls, file: DataFile) -> "SourceFile":
+    def of(cls, file: DataFile) -> SourceFile:
         return cls(file.digest, file.min_time, file.max_time)
 
 

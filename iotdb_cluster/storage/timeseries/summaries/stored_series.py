@@ -84,7 +84,7 @@ class StoredSeries:
         return zlib.compress(text.encode("ascii")) + pack([self.codes])
 
     @classmethod
-    def decode(cls, data: bytes, count: int) -> "StoredSeries":
+    def decode(cls, data: bytes, count: int) -> StoredSeries:
         """Decode a list of `count` series. Raises `MalformedInput` if the bytes are damaged."""
         try:
             stream = zlib.decompressobj()

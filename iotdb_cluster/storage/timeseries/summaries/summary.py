@@ -51,7 +51,7 @@ class Summary:
         path: str,
         index: SummaryIndex,
         cache: ReadCache,
-        on_failure: Callable[["Summary", Exception], None],
+        on_failure: Callable[[Summary, Exception], None],
     ) -> None:
         self.path = path
         self.index = index

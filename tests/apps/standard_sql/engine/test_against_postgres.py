@@ -77,7 +77,7 @@ def queries_for(random, moments, postgres):
 def is_valid(postgres, sql):
     try:
         postgres.execute(f"EXPLAIN {sql}")
-    except (psycopg.ProgrammingError, psycopg.DataError, psycopg.NotSupportedError):
+    except psycopg.ProgrammingError, psycopg.DataError, psycopg.NotSupportedError:
         return False
     return True
 
@@ -98,7 +98,7 @@ def difference_of(
         if len(rows) != len(expected):
             return f"{pushdown=}: {len(rows)} rows instead of {len(expected)}"
         for own, right in zip(sorted(rows, key=order_of), sorted(expected, key=order_of), strict=True):
-            if not all(map(is_alike, own, right)):
+            if not all(map(is_alike, own, right, strict=False)):
                 return f"{pushdown=}: {own} instead of {right}"
     return None
 

@@ -91,7 +91,7 @@ class Comparison:
                 self.differences.append(f"{expression}: {error.message}")
             self.refusals.setdefault((form.name, error.message[:30]), f"{expression}: {error.message[:150]!r}")
             return "refused"
-        has_values = all(map(is_alike, own.cells, right.cells, [right.type_name] * len(keys)))
+        has_values = all(map(is_alike, own.cells, right.cells, [right.type_name] * len(keys), strict=False))
         if has_values and (own.type_name == right.type_name or (own.type_name, right.type_name) in LISTED_TYPES):
             if all(is_same(*cells, right.type_name) for cells in zip(own.cells, right.cells, strict=True)):
                 self._operands.add(expression, right.type_name)
@@ -137,12 +137,14 @@ def is_alike(own: str | None, right: str | None, type_name: str) -> bool:
         return own == right
     if type_name.startswith("_"):
         items = [text.strip("{}").split(",") for text in (own, right)]
-        return len(items[0]) == len(items[1]) and all(map(is_alike, *items, [type_name[1:]] * len(items[0])))
+        return len(items[0]) == len(items[1]) and all(
+            map(is_alike, *items, [type_name[1:]] * len(items[0]), strict=False)
+        )
     try:
         # The deviation of large integers has few decimals in PostgreSQL.
         last_digit = 10.0 ** Decimal(right).as_tuple().exponent if len(right) > 10 and type_name == "numeric" else 1e-15
         return math.isclose(float(own), float(right), rel_tol=1e-13, abs_tol=last_digit)
-    except (ValueError, ArithmeticError):
+    except ValueError, ArithmeticError:
         return False
 
 

@@ -35,7 +35,7 @@ def lines_of(answer_to: Callable[[str], Answer]) -> list[str]:
         case = line.partition(ARROW)[0]
         try:
             names, rows = answer_to(f"{ROWS} SELECT {case}")
-        except (PgError, psycopg.Error):
+        except PgError, psycopg.Error:
             lines.append(f"{case}{ARROW}error")
         else:
             lines.append(f"{case}{ARROW}{names[0]}: {text_of(rows[0][0])}")

@@ -113,7 +113,7 @@ def test_random_parameters(port):
                     answer_of(connection, sql, text) + runner.run(described_answer_of(describing, sql, values))
                 )
             right, found = answers
-            if len(right) != len(found) or not all(map(is_alike, found, right)):
+            if len(right) != len(found) or not all(map(is_alike, found, right, strict=True)):
                 differences.append(f"{zone}: {sql} with {text!r}\n    {found} instead of {right}")
         for connection in described:
             runner.run(connection.close())

@@ -31,7 +31,7 @@ class Bug:
     attribute: str
     replacement: Any
     budget: int
-    also: "Bug | None" = None
+    also: Bug | None = None
     """A second place, for a mistake that two checks would stop."""
 
     @contextmanager

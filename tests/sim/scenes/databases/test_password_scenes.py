@@ -65,7 +65,9 @@ def test_old_hashes_are_renewed_and_their_users_keep_their_identity():
     anna, bert = new.users
     assert has_parameters(anna.secret)
     assert (STRONGER, STRONGER) == (cost_of(bert.secret), cost_of(new.main_secret))
-    assert all(map(matches_secret, ("third", "first", "root"), (anna.secret, bert.secret, new.main_secret)))
+    assert all(
+        map(matches_secret, ("third", "first", "root"), (anna.secret, bert.secret, new.main_secret), strict=True)
+    )
     assert all(user.identity != salt_of(user.secret) for user in new.users)
     assert all(login.is_valid(new) for login in before)
 

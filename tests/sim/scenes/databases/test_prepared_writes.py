@@ -113,7 +113,7 @@ class Writer:
             return structs_v3.TSInsertRecordReq(
                 self._session, device, names, record, time, random.choice([None, False, False])
             )
-        columns = tuple(map(BlockColumn, names, types, [value[::-1] for value in values]))
+        columns = tuple(map(BlockColumn, names, types, [value[::-1] for value in values], strict=False))
         rules = random.choice([V2020_WRITES, CURRENT_WRITES])
         row = Block((device,), struct.pack("<i", 1), struct.pack("<q", time), columns, rules)
         present = self._scene.nodes[0].node.cluster.state.tag_keys.version

@@ -63,7 +63,7 @@ class CompactClock:
     """The number of digits in the group. It is 0 if the group has the date, too, or a fraction of any length."""
 
     @classmethod
-    def of(cls, pattern: str) -> "CompactClock | None":
+    def of(cls, pattern: str) -> CompactClock | None:
         """Find the compact clock of a pattern. Returns None if there is none, or if another number runs into it."""
         found = _COMPACT_CLOCK.search(pattern)
         if found is None:
@@ -159,7 +159,7 @@ class PatternReader:
             if self._has_year:
                 return datetime.strptime(text, pattern)  # noqa: DTZ007
             return _in_year(text, pattern, self._year_of(text, pattern, device))
-        except (ValueError, OverflowError, re.error):
+        except ValueError, OverflowError, re.error:
             return None
 
     def _year_of(self, text: str, pattern: str, device: Hashable) -> int:

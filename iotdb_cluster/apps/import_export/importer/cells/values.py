@@ -8,7 +8,6 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import TypeAlias
 
 import numpy as np
 import pyarrow as pa
@@ -19,7 +18,7 @@ from iotdb_cluster.client.encoding.time_texts import cast_in_zone
 from iotdb_cluster.client.tables.missing_values import nan_as_gaps
 from iotdb_cluster.storage.columns.frames import Mask
 
-Kinds: TypeAlias = NDArray[np.uint64]
+type Kinds = NDArray[np.uint64]
 
 MARK = 1 << 0  # stands for no value: n/a, #DIV/0!
 TEXT = 1 << 1
@@ -278,7 +277,7 @@ def cast_or_none(column: pa.Array, kind: pa.DataType) -> pa.Array | None:
         return None
     try:
         values = cast_in_zone(column, kind)
-    except (pa.ArrowInvalid, pa.ArrowNotImplementedError):
+    except pa.ArrowInvalid, pa.ArrowNotImplementedError:
         return None
     return None if kind == pa.float32() and _has_overflow(column, values) else values
 

@@ -44,7 +44,7 @@ class LineSource:
     def size(self) -> int:
         return self.file.size
 
-    def parts(self, on_bad: BadRow) -> Iterator["LinePart"]:
+    def parts(self, on_bad: BadRow) -> Iterator[LinePart]:
         for cells in self.file.batches():
             kept = cells.where(self.targets.is_kept[cells.fields])
             excluded = (

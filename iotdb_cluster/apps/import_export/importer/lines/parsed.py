@@ -60,7 +60,7 @@ class Cells:
     None if nothing was converted.
     """
 
-    def where(self, is_kept: Mask) -> "Cells":
+    def where(self, is_kept: Mask) -> Cells:
         if is_kept.all():
             return self
         return replace(

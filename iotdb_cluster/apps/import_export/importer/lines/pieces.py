@@ -25,7 +25,6 @@ _BEGINNING = re.compile(
 _KEY = rb"(?:[^,= \n\\]++|\\[,= ]?+)++="
 _OPEN_STRING = rb'"(?:[^"\\]++|\\.)*+'
 _FIELD = rb'%b(?:%b"|[^",= \r\n]++)' % (_KEY, _OPEN_STRING)
-# Early releases of Python 3.11 lose their position if a possessive group fails half way, so the fields are atomic.
 _LINE_WITH_STRING = re.compile(
     rb'^(?=[^\n"]*+") *+(?!#)(?:[^ \n\\]++|\\[,= ]?+)++ ++(?>(?:%b,)*)(?:%b(?: +-?[0-9]+)? *\r?$|(?P<open>%b%b\Z))'
     % (_FIELD, _FIELD, _KEY, _OPEN_STRING),

@@ -110,7 +110,7 @@ class CsvTable:
         """True for a cell of a comment or a repeated header."""
         return COMMENT.match(cell) is not None or any(cell.strip() in line for line in self.header.above)
 
-    def divided(self, lines: Sequence[int]) -> list["CsvTable"]:
+    def divided(self, lines: Sequence[int]) -> list[CsvTable]:
         """Split the table into several tables, one beginning at each of these line numbers.
 
         All of them have the same columns. The table must have only one range of bytes.
@@ -123,7 +123,7 @@ class CsvTable:
             for before, line in zip([whole.first_line, *lines], lines, strict=False):
                 starts.append(starts[-1] + sum(islice(sizes, line - before)))
         tables: list[CsvTable] = []
-        for section in map(Section, starts, [*starts[1:], whole.end], [whole.first_line, *lines]):
+        for section in map(Section, starts, [*starts[1:], whole.end], [whole.first_line, *lines], strict=False):
             table = copy(self)
             table._sections, table.size = [section], section.end - section.start
             # Only the first table counts the lines above the first row.
@@ -268,7 +268,7 @@ class CsvTable:
                 yield line, cells if len(cells) == width else [*cells, *[""] * width][:width]
             line = first_line + reader.line_num
 
-    def _reader_of(self, lines: Sequence[str]) -> "Reader":
+    def _reader_of(self, lines: Sequence[str]) -> Reader:
         return csv.reader(
             lines,
             delimiter=self.header.separator,

@@ -34,7 +34,7 @@ class Annotations(NamedTuple):
     """The values of empty cells."""
 
     @classmethod
-    def of(cls, lines: Sequence[str], separator: str, width: int) -> "Annotations":
+    def of(cls, lines: Sequence[str], separator: str, width: int) -> Annotations:
         """Read the annotations among the lines above a header of `width` columns."""
 
         def cells_of(name: str) -> dict[int, str]:

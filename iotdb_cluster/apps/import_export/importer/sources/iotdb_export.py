@@ -31,7 +31,6 @@ Our own export does not match, because it has its headings in quotes.
 """
 _END = rb"(?=,|\r?$)"
 _OPENING = rb'"(?<![^,\n]")'
-# Early releases of Python 3.11 match `(?:...)*+` wrongly if a repetition fails halfway. An atomic group is safe.
 _REST_OF_STRING = rb'(?>(?:[^\\"\n]++|\\[\\,nr]|\\?"(?!%b))*)"%b' % (_END, _END)
 _TOKEN = re.compile(
     rb'%b[^\\",\n]*+"%b|r(?<![^,\n]r)oot\.(?>(?:[^\\,\n]++|\\.)*)|(%b%b|\\[\\,]|["\\])'

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from itertools import chain, islice
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 import pyarrow as pa
@@ -49,8 +49,8 @@ _BATCH_BYTES = 8 * 1024 * 1024
 _CELLS = pa.schema({"row": pa.int64(), "place": pa.int64(), "cell": pa.binary()})
 """The temporary file has one record for each value, so that its size does not grow with the number of keys."""
 
-Row: TypeAlias = dict[str, str | None]
-_Numbers: TypeAlias = NDArray[np.intp]
+type Row = dict[str, str | None]
+type _Numbers = NDArray[np.intp]
 
 
 class _Literal(str):
@@ -97,7 +97,7 @@ class JsonTable:
         self.headings = [key.strip() for key in self._places]
         self.declared: Mapping[int, str] = {place: "TEXT" for place, is_text in self._is_text.items() if is_text}
 
-    def _convert(self, rows: "_JsonRows", name: str, spool: Spool) -> None:
+    def _convert(self, rows: _JsonRows, name: str, spool: Spool) -> None:
         self._places, self._is_text, self._ends = {}, {}, []
         remaining = enumerate(rows, 1)
         with pa.ipc.new_stream(str(self._path), _CELLS) as writer:

@@ -33,10 +33,10 @@ class TimeStatements(NamedTuple):
     date_form_above: str
 
     @classmethod
-    def of(cls, lines: Sequence[str]) -> "TimeStatements":
+    def of(cls, lines: Sequence[str]) -> TimeStatements:
         return cls(zone_above(lines), mentions_in(lines), date_form_in(lines))
 
-    def after(self, earlier: "TimeStatements") -> "TimeStatements":
+    def after(self, earlier: TimeStatements) -> TimeStatements:
         """Fill in the zone or the date format from the `earlier` section of the file where this section states none."""
         zone = self if self.zone_above or self.zone_mentions else earlier
         return TimeStatements(zone.zone_above, zone.zone_mentions, self.date_form_above or earlier.date_form_above)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import unquote
 
 import pyarrow as pa
@@ -25,8 +25,6 @@ from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batc
 from iotdb_cluster.client.tables.arrow import data_type_of, is_bytes, is_text, type_name_of
 from iotdb_cluster.errors import MalformedInput, ValueRefused
 from iotdb_cluster.types.series_footer import DamagedFooter, SeriesFooter
-
-T = TypeVar("T")
 
 _MEMORY_PER_FILE_BYTE = 10
 """A large file may take more memory, because Arrow holds a buffer, a page and a dictionary for each of its columns."""
@@ -95,7 +93,7 @@ class ParquetTable:
                 self._metadata = file.metadata
             yield file
 
-    def _within_limit(self, path: Path, read: Callable[[], T]) -> T:
+    def _within_limit[T](self, path: Path, read: Callable[[], T]) -> T:
         """Run one step of reading under a limit on memory, because Arrow trusts the sizes that a file declares."""
         with limited_memory(self._name_of(path), _REMEDY, _MEMORY_PER_FILE_BYTE * path.stat().st_size):
             return read()

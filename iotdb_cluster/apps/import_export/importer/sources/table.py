@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
 import numpy as np
 import pyarrow as pa
@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from iotdb_cluster.apps.import_export.importer.fates import Fates
 from iotdb_cluster.errors import ValueRefused
 
-BadRow: TypeAlias = Callable[[int, Sequence[str], str], None]
+type BadRow = Callable[[int, Sequence[str], str], None]
 """Gets a row that is left out: its number, its cells, and the reason."""
 
 SAMPLE_ROWS = 2_000
@@ -20,7 +20,7 @@ SAMPLE_BYTES = 16 * 1024 * 1024
 """The size at which sampling stops, so that a sample of very long rows has fewer of them."""
 
 
-Positions: TypeAlias = NDArray[np.intp] | slice
+type Positions = NDArray[np.intp] | slice
 """Selects some rows. A slice always selects all of them."""
 ALL_ROWS = slice(None)
 _NO_CELLS = np.zeros(0, np.intp), pa.array([], pa.string())
@@ -60,7 +60,7 @@ class SparseColumns(Sequence[pa.Array]):
             self._whole[place] = spread(cells, positions, self._rows)
         return self._whole[place]
 
-    def head(self, rows: int) -> "SparseColumns":
+    def head(self, rows: int) -> SparseColumns:
         ends = {place: positions.searchsorted(rows) for place, (positions, _) in self.filled.items()}
         filled = {
             place: (at[: ends[place]], cells[: ends[place]])

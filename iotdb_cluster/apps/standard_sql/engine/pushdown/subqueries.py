@@ -91,7 +91,7 @@ def constants_of(rows: pa.Table) -> list[exp.Expr] | None:
     values = rows.column(0)
     try:
         texts = [str(each) for each in values.drop_null().unique().to_pylist()]
-    except (OverflowError, ValueError):
+    except OverflowError, ValueError:
         # Python has no infinite times, and only years of four digits.
         return None
     if any("\0" in text or len(text) > _STRING_MAX_LENGTH for text in texts):

@@ -149,7 +149,7 @@ def _times_of(comparison: Comparison, table: Table, statement: Statement) -> Tim
 def _range_of(comparison: Comparison, numbers: Sequence[int] | None) -> TimeBounds | None:
     if numbers is None:
         return None
-    return reduce(and_, map(_compared, comparison.operators, numbers), TimeBounds())
+    return reduce(and_, map(_compared, comparison.operators, numbers, strict=False), TimeBounds())
 
 
 def _compared(operator: CompareOp, number: int) -> TimeBounds:

@@ -42,7 +42,7 @@ class Trend(NamedTuple):
     """Whether the trend also holds within each quarter of an hour, in the years since `REGULAR_SINCE_US`."""
     is_number: bool = False
 
-    def reversed(self) -> "Trend":
+    def reversed(self) -> Trend:
         return self._replace(is_falling=not self.is_falling)
 
 

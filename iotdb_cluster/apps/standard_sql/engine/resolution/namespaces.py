@@ -46,7 +46,7 @@ class Namespace(Protocol):
     """The relations and columns that a single relation or a join makes visible."""
 
     @property
-    def relations(self) -> Sequence["Relation"]: ...
+    def relations(self) -> Sequence[Relation]: ...
 
     @property
     def is_known(self) -> bool:
@@ -77,7 +77,7 @@ class Relation:
     relation."""
 
     @property
-    def relations(self) -> Sequence["Relation"]:
+    def relations(self) -> Sequence[Relation]:
         return [self]
 
     @property

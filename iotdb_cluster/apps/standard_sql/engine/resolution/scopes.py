@@ -34,14 +34,14 @@ class Scope(NamedTuple):
     consulted for a name that PostgreSQL would refuse."""
 
     names: Namespace
-    outer: "Scope | None"
+    outer: Scope | None
     neighbours: Namespace = NO_NAMES
     """The earlier relations of the same FROM, in a place where no LATERAL makes them visible."""
     selected: Sequence[Selected] = ()
     shadowed: list[tuple[exp.Expr, Selected]] | None = None
     """An optional list that collects each use of a column of `names` which has the same name as a selected alias."""
 
-    def outwards(self) -> Iterator["Scope"]:
+    def outwards(self) -> Iterator[Scope]:
         """Yield this scope and the enclosing ones.
 
         Stop after one with unknown columns, which might hide outer names.

@@ -38,7 +38,7 @@ class Windows(NamedTuple):
     origin_us: int = 0
     depend_on_zone: bool = False
 
-    def __and__(self, other: "Windows") -> "Windows":
+    def __and__(self, other: Windows) -> Windows:
         """Return the widest windows that subdivide both sets of windows."""
         if not self.width_us:
             return other

@@ -48,18 +48,18 @@ class Selection:
     ranges ascend, and do not overlap."""
 
     @classmethod
-    def of_all(cls, table: Table) -> "Selection":
+    def of_all(cls, table: Table) -> Selection:
         return cls(table, np.arange(len(table.devices)), TimeBounds())
 
-    def within(self, times: TimeBounds) -> "Selection":
+    def within(self, times: TimeBounds) -> Selection:
         return replace(self, times=self.times & times)
 
-    def within_any(self, ranges: BoundsUnion) -> "Selection":
+    def within_any(self, ranges: BoundsUnion) -> Selection:
         if len(ranges) == 1:
             return self.within(ranges[0])
         return self.in_pieces([ScanRange(times, self.devices) for times in ranges])
 
-    def in_pieces(self, pieces: Sequence[ScanRange]) -> "Selection":
+    def in_pieces(self, pieces: Sequence[ScanRange]) -> Selection:
         """Return the selection narrowed to the rows that also lie in one of these pieces, each of which is a time range
         with a set of devices."""
         parts = [part._in(piece) for part in self.parts() for piece in pieces]
@@ -70,12 +70,12 @@ class Selection:
         times = TimeBounds(kept[0].times.first, kept[-1].times.last)
         return replace(self, devices=devices, times=times, pieces=kept if len(kept) > 1 else ())
 
-    def parts(self) -> list["Selection"]:
+    def parts(self) -> list[Selection]:
         """Split the selection into one selection for each of its separate time ranges (`pieces`). A scan reads them one
         after the other."""
         return [self._in(piece) for piece in self.pieces] or [self]
 
-    def _in(self, piece: ScanRange) -> "Selection":
+    def _in(self, piece: ScanRange) -> Selection:
         devices = np.intersect1d(self.devices, piece.devices, assume_unique=True)
         return replace(self, devices=devices, times=self.times & piece.times, pieces=())
 

@@ -74,7 +74,7 @@ def build_summary(
 
 def _fill(
     reader: DatabaseReader,
-    tables: Mapping[ColumnKey, "_ColumnTable"],
+    tables: Mapping[ColumnKey, _ColumnTable],
     span: Span,
     grid: Grid,
     check: Callable[[], None],

@@ -185,7 +185,7 @@ class SummaryReader:
         unknown += self._hours_in_memory(index.first, index.last, index.hour_length)
         return VisibleSummary(summary, unknown, series, matches, is_deleted, make_rows)
 
-    def _keeps_rows(self, summary: Summary, deletions: "_Deletions") -> bool:
+    def _keeps_rows(self, summary: Summary, deletions: _Deletions) -> bool:
         """Tell whether deletions of single series remove no row, because another series has a point in each row."""
         deleted = deletions.single_measurements
         if not deleted:
