@@ -44,7 +44,7 @@ def limited_protocol(settings: GatewaySettings) -> type[HttpToolsProtocol]:
             self._stop_timer()
             super().connection_lost(exc)
 
-        def data_received(self, data: bytes) -> None:
+        def data_received(self, data: bytes | memoryview) -> None:
             if self._in_head:
                 self._head_bytes += len(data)
             super().data_received(data)

@@ -131,8 +131,9 @@ class StatedTimes:
                 times[rows], is_bad, skipped = self._read(form, list(texts.values()), arrivals[rows])
                 is_read[rows] = ~is_bad
                 for place, winter in skipped.items():
-                    notices[int(rows[place])] = (
-                        f"the local time '{shown(texts[rows[place]])}' does not exist, because the clocks skip it. "
+                    row = int(rows[place])
+                    notices[row] = (
+                        f"the local time '{shown(texts[row])}' does not exist, because the clocks skip it. "
                         f"If the device has no summer time, pass --time-zone={winter}"
                     )
             for row in rows[~is_read[rows]].tolist():

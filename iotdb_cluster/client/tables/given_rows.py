@@ -202,7 +202,7 @@ class TableValues:
             return rows
         if len(self._rows.devices) == 1:
             return rows[-1:]
-        last = np.full(len(self._rows.devices), -1)
+        last: Rows = np.full(len(self._rows.devices), -1)
         last[self._rows.device_of[rows]] = rows
         return last[last >= 0]
 

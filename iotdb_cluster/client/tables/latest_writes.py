@@ -87,7 +87,7 @@ class LatestWrites(LatestValues):
         rows = np.flatnonzero(times <= (horizons[0] if checked.device_of is None else horizons[checked.device_of]))
         if not len(rows):
             return
-        write = ChosenRows(checked, rows, lambda at: given.values_of(rows[at]))
+        write = ChosenRows(checked, rows, lambda at: given.values_of(int(rows[at])))
         for at, name, rival in self.collisions_of_unsent(write):
             series = series_path(write.devices[at], name)
             raise _refusal(series, int(write.times[at]), int(write.rests_ns[at]), rival, zone, precision)

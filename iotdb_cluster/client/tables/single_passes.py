@@ -55,7 +55,7 @@ def judge_single_pass(
 
 def _keep_their_pace(steps: NDArray[np.int64], hour: int) -> bool:
     """Tell whether rows with these steps between them are so dense or so regular that each hour must have some."""
-    return bool(steps.max() <= max(_DENSE_STEP_SHARE * hour, _JITTER * min(steps.min(), hour)))
+    return bool(steps.max() <= max(_DENSE_STEP_SHARE * hour, _JITTER * min(int(steps.min()), hour)))
 
 
 class HourNeighbours:

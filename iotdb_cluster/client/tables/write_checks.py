@@ -191,7 +191,7 @@ def _collisions(rows: CheckedRows, words: _Wording) -> str | None:
         return None
     row, name = example
     rivals = np.flatnonzero((times.values == times.values[row]) & (device_of == device_of[row]))
-    return words.collisions(int(is_lost.sum()), series_path(rows.devices[device_of[row]], name), rivals)
+    return words.collisions(int(is_lost.sum()), series_path(rows.devices[int(device_of[row])], name), rivals)
 
 
 @dataclass(frozen=True, slots=True)

@@ -51,7 +51,7 @@ class SparseTextPlanner(SparsePlanner):
         chosen: dict[int, DataType] = {}
         for place, series in enumerate(new_series):
             if series not in chosen:
-                device, name = self._series_at(new_cells[place])
+                device, name = self._series_at(int(new_cells[place]))
                 try:
                     chosen[series] = type_shown_by(texts.at(place), name, self._block.rules)
                 except RequestError as refusal:

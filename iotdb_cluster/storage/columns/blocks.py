@@ -592,7 +592,7 @@ def _concatenated(arrays: Sequence[Values], dtype: np.dtype[np.generic]) -> Valu
     is_plain = not given.hasobject and set(map(_LAYOUT_OF, arrays)) == {(given, (given.itemsize,))}
     if is_plain and sum(map(len, arrays)) <= _JOINED_AT_ONCE:
         # numpy would hand the interpreter lock to another thread for each array.
-        return np.frombuffer(bytearray().join(arrays), given).astype(dtype, copy=False)  # type: ignore[arg-type]
+        return np.frombuffer(bytearray().join(arrays), given).astype(dtype, copy=False)
     return np.concatenate(arrays, dtype=dtype)
 
 

@@ -71,7 +71,8 @@ class _CollectedTexts(PackedTexts):
 
     def _as_objects(self) -> Values:
         parts = [part.entries() if isinstance(part, TextDictionary) else part for part in self._parts]
-        return np.concatenate(parts).take(self._codes)
+        entries: Values = np.concatenate(parts)
+        return entries.take(self._codes)
 
 
 def _renumbered(codes: Values, count: int) -> tuple[Values, Values]:

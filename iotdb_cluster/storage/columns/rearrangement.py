@@ -46,7 +46,7 @@ def rearranged(blocks: Sequence[Block], *, allows_sparse: bool) -> list[Selectio
     kinds = cells.kinds
     keys, numbers = np.unique(cells.name_of.astype(np.intp) * len(kinds) + cells.kind_of, return_inverse=True)
     fields = [(cells.names[key // len(kinds)], *kinds[key % len(kinds)]) for key in keys.tolist()]
-    bounds = np.append([0], cells.ends)
+    bounds = np.concatenate(([0], cells.ends), dtype=np.intp)
     counts = np.concatenate([counts_of(np.frombuffer(block.row_ends, ENDS)) for block in blocks])
     devices = np.array(list(chain.from_iterable([block.devices for block in blocks])), object).repeat(counts)
     rows = ShapedRows(devices.tolist(), Shapes(fields, numbers, bounds), np.arange(len(devices)), bounds[:-1])

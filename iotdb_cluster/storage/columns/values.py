@@ -256,12 +256,12 @@ def fitting(numbers: Values, data_type: DataType) -> NDArray[np.bool_]:
     FLOAT holds all but the largest ones, although with fewer digits. BOOLEAN holds 0 and 1. An integer type does not
     take a float that is so large that it may be a rounded integer, which for a double means beyond 2^53.
     """
-    fits: NDArray[np.bool_]
     if data_type not in _WHOLE:
-        fits = ~(np.abs(numbers) > np.finfo(NATIVE[data_type]).max) | np.isinf(numbers)
-        return fits
+        is_too_large: NDArray[np.bool_] = np.abs(numbers) > np.finfo(NATIVE[data_type]).max
+        is_infinite: NDArray[np.bool_] = np.isinf(numbers)
+        return ~is_too_large | is_infinite
     least, end = _WHOLE[data_type]
-    fits = (numbers == np.floor(numbers)) & (numbers >= least) & (numbers < end)
+    fits: NDArray[np.bool_] = (numbers == np.floor(numbers)) & (numbers >= least) & (numbers < end)
     if numbers.dtype.kind == "f":
         # A larger float may be the rounded form of another integer, so it does not count as exact.
         fits &= np.abs(numbers) <= 2.0 ** (np.finfo(numbers.dtype).nmant + 1)

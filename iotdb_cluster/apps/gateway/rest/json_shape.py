@@ -63,7 +63,7 @@ def _signs_outside_strings(body: bytes) -> bytes:
         is_quote = piece == _QUOTE
         is_in_string = np.logical_xor.accumulate(is_quote) ^ begins_in_string
         pieces.append(piece[~(is_in_string | is_quote)].tobytes())
-        begins_in_string = is_in_string[-1]
+        begins_in_string = bool(is_in_string[-1])
     return b"".join(pieces)
 
 

@@ -198,7 +198,7 @@ def _overridden(written: Mapping[str, Any], variables: Mapping[str, Any]) -> dic
     return {name: value for name, value in {**written, **variables}.items() if name not in replaced}
 
 
-def _secrets_in_files(chosen: Mapping[str, Any], paths: RelativePaths) -> dict[str, str]:
+def _secrets_in_files(chosen: Mapping[str, Any], paths: RelativePaths) -> dict[str, Any]:
     secrets = {}
     for name in SECRETS:
         setting = f"{name}_file"

@@ -9,6 +9,7 @@ from typing import Protocol
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
+from numpy.typing import NDArray
 
 from iotdb_cluster.server.query.functions.groups import satisfied
 from iotdb_cluster.server.query.functions.numbers import subtract
@@ -376,7 +377,8 @@ class _Collected:
         (begins,) = is_first.nonzero()
         rule = str(keep.value) if isinstance(keep, Constant) else ""
         counted = begins[truths[begins] & satisfied(rule, np.diff(begins, append=len(truths)))]
-        return np.diff(counted.searchsorted(ends), prepend=0)
+        counted_until: NDArray[np.int64] = counted.searchsorted(ends)
+        return np.diff(counted_until, prepend=0)
 
 
 def _most_frequent(values: Values, lengths: Positions) -> Positions:

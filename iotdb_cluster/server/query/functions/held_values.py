@@ -84,7 +84,7 @@ class _Points(NamedTuple):
         return self.take((slice(None), columns))
 
     def at(self, columns: Positions) -> _Points:
-        return _Points(*(np.take_along_axis(each, columns, axis=1) for each in self))
+        return _Points._make(np.take_along_axis(each, columns, axis=1) for each in self)
 
 
 _RowsOf = Callable[[Positions], Positions]

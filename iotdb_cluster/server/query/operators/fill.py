@@ -160,7 +160,10 @@ class _Interpolated:
 def _point_of(column: Column, times: Times, which: int) -> Points | None:
     """Return a copy of the first (0) or last (-1) point of a column, or None if it has no points."""
     places = range(len(times)) if column.valid is None else column.valid.nonzero()[0]
-    return Points(times[[places[which]]], column.values[[places[which]]]) if len(places) else None
+    if not len(places):
+        return None
+    chosen = [int(places[which])]
+    return Points(times[chosen], column.values[chosen])
 
 
 def _fill_previous(

@@ -193,7 +193,9 @@ class GroupTables:
             farthest = np.maximum(-1.0 * found.partials["least"], 1.0 * found.partials["greatest"])
             may_round = found.counts * farthest >= EXACT_IN_DOUBLE
             if may_round.any():
-                self.rounded.update(map(self.keys.__getitem__, np.unique(places[may_round] // len(self._bins))))
+                self.rounded.update(
+                    map(self.keys.__getitem__, np.unique(places[may_round] // len(self._bins)).tolist())
+                )
             sums = np.where(may_round, 0, found.partials["sum"]).astype(np.int64)
         np.add.at(self._high, places, sums >> LOW_BITS)
         np.add.at(self._low, places, sums & _LOW_MASK)

@@ -21,7 +21,7 @@ def points_of(rows: DeviceRows, signature: Signature, *, is_sparse_file: bool) -
         return None
     if is_sparse_file and isinstance(rows.columns, SparseColumns):
         return _points_of_cells(rows, rows.columns, signature)
-    bounds = np.append([0], rows.ends)
+    bounds = np.concatenate(([0], rows.ends), dtype=np.intp)
     before = np.zeros((len(signature), len(bounds)), np.int32)
     for at, column in enumerate(map(rows.columns.get, signature)):
         if column is not None:

@@ -212,9 +212,11 @@ def _date_trunc(unit: exp.Expr, time: exp.Expr) -> exp.Expr:
 
 def _truncated_time(node: exp.Anonymous, types: Types) -> exp.Expr:
     """Adapt `date_trunc` for dates, and for centuries and millennia, which begin with their year 1 in PostgreSQL."""
-    unit, time = (*_dates_as_instants(node, types).expressions, None, None)[:2]
-    is_long = len(node.expressions) == 2 and (string_in(unit) or "").lower() in _LONG_UNITS
-    if not is_long or types.of(time) == type_names.INTERVAL:
+    arguments = _dates_as_instants(node, types).expressions
+    if len(arguments) != 2:
+        return node
+    unit, time = arguments
+    if (string_in(unit) or "").lower() not in _LONG_UNITS or types.of(time) == type_names.INTERVAL:
         return node
     return filled("_0 + INTERVAL '1 year'", call("date_trunc", unit, filled("_0 - INTERVAL '1 year'", time)))
 
