@@ -146,5 +146,7 @@ def _longest_repeated_string(file: Any, number: int, at: int) -> int:
 
 def _without_dictionaries(step: pa.RecordBatch) -> pa.RecordBatch:
     """Decode dictionary columns, such as the categories of pandas, so that the batch shows its real size in memory."""
+    if not any(map(pa.types.is_dictionary, step.schema.types)):
+        return step  # A new batch would copy the names of all columns.
     columns = [each.dictionary_decode() if pa.types.is_dictionary(each.type) else each for each in step.columns]
     return pa.RecordBatch.from_arrays(columns, step.schema.names)
