@@ -40,8 +40,8 @@ def delete(reader: Reader) -> DeleteData | DeleteByValue:
         problem = f"the condition of DELETE {TIME_SPAN_ONLY}"
     elif not names:
         problem = (
-            "nothing was deleted, because a condition that tests no value must be a single time range, as in "
-            "time >= 2024-03-05 AND time < 2024-03-06. Run one DELETE for each time or range"
+            "For delete statement, where clause can only contain atomic expressions like : time > XXX, time <= XXX, "
+            "or two atomic expressions connected by 'AND'. Run one DELETE for each time or range"
         )
     elif wrong := [name for name in names if len(nodes_of(name)) > 1 or is_wildcard(name)]:
         problem = (
