@@ -80,8 +80,9 @@ def test_quotes_inside_a_string_are_no_empty_cell(read):
 def test_a_file_that_quotes_all_strings_means_a_gap(read, quoting, ending):
     out = io.StringIO()
     rows = [["time", "note", "x", "on"], [TIMES[0], "a", 1.5, True], [TIMES[1], None, math.nan, None]]
-    csv.writer(out, quoting=quoting, lineterminator=ending).writerows(rows)
-    assert {"note": ["a"], "x": [1.5], "on": [True]} == read(out.getvalue() + "# done, at, ten, sharp\n").values
+    csv.writer(out, quoting=quoting).writerows(rows)
+    text = out.getvalue().replace("\r\n", ending)
+    assert {"note": ["a"], "x": [1.5], "on": [True]} == read(text + "# done, at, ten, sharp\n").values
 
 
 def test_headings_without_quotes_say_nothing_about_the_rows(read):

@@ -33,6 +33,7 @@ from iotdb_cluster.server.requests.ttl_changes import TtlChanges
 from iotdb_cluster.server.requests.writes import Writes, row_plan
 from iotdb_cluster.server.services.peers.calls import PeerCalls
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.admission import Admission
 from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.identity import Node, NodeId
@@ -71,6 +72,7 @@ class OneNode:
             me=ME,
             clock=MonotonicClock(),
             settings=Settings(),
+            admission=Admission(),
             address_book=address_book,
             peers=self.peers,
             is_closing=False,
