@@ -1,5 +1,6 @@
 """Every library is declared with a lower bound, and the product works with the lowest and the newest versions."""
 
+import ast
 import json
 import re
 import subprocess
@@ -70,6 +71,19 @@ def test_a_library_whose_private_parts_we_use_is_bound_to_tested_releases(name, 
     pinned = Version(re.search(rf"(?m)^{name}==(.*)", (PROJECT / "constraints.txt").read_text())[1])
     assert pinned in requirement.specifier
     assert untested not in requirement.specifier
+
+
+def test_every_writer_of_parquet_files_names_the_version_of_its_pages():
+    writers = {
+        (path.name, "data_page_version" in [keyword.arg for keyword in call.keywords])
+        for path in (PROJECT / "iotdb_cluster").rglob("*.py")
+        if "parquet" in (text := path.read_text())
+        for call in ast.walk(ast.parse(text))
+        if isinstance(call, ast.Call)
+        and re.search(r"ParquetWriter$|\b(pq|parquet)\.write_table$", ast.unparse(call.func))
+    }
+    assert ("column_encodings.py", True) in writers
+    assert [] == [name for name, names_version in writers if not names_version]
 
 
 def test_only_one_module_uses_the_undocumented_reader_of_parquet_files():

@@ -32,6 +32,7 @@ from iotdb_cluster.storage.columns.sparse import COLUMNS_MAX
 from iotdb_cluster.storage.columns.widening import with_moved_values
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.parquet_pages import DATA_PAGE_VERSION
 from iotdb_cluster.types.paths import node_of, split_series
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 from iotdb_cluster.types.schema import DataType, LogicalType, TimeseriesSchema
@@ -234,7 +235,7 @@ class DayFormat:
             name: (node, LogicalType.BLOB if self._types[node, data_type] == pa.binary() else data_type)
             for (node, data_type), name in self._measurements_in(self.schema).items()
         }
-        with pq.ParquetWriter(file, schema, compression="zstd") as writer:
+        with pq.ParquetWriter(file, schema, compression="zstd", data_page_version=DATA_PAGE_VERSION) as writer:
             for table in while_footer_fits(self._row_groups(tables), _TOO_WIDE_REMEDY):
                 writer.write_table(table if schema is self.schema else table.cast(schema), len(table))
                 rows += len(table)

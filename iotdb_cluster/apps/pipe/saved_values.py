@@ -18,6 +18,7 @@ from iotdb_cluster.storage.columns.arrow_arrays import column_to_arrow, devices_
 from iotdb_cluster.storage.columns.blocks import DeviceRows, joined
 from iotdb_cluster.system.new_files import make_directories, sync_directory, synced
 from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.parquet_pages import DATA_PAGE_VERSION
 from iotdb_cluster.types.pipes import PipeRefused
 from iotdb_cluster.types.schema import ALIAS, ATTRIBUTE, TAG, Measurement
 
@@ -90,7 +91,7 @@ class SavedValues:
         paths = (self.directory / f"values-{number:06}.parquet" for number in self._numbers)
         path = next(path for path in paths if not path.exists() and not _hidden(path).exists())
         with synced(_hidden(path).open("xb")) as file:
-            pa.parquet.write_table(table, file)
+            pa.parquet.write_table(table, file, data_page_version=DATA_PAGE_VERSION)
         _hidden(path).rename(path)
         sync_directory(self.directory)
         self.point_count += rows.points

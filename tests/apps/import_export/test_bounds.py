@@ -150,7 +150,7 @@ def test_a_parquet_file_beyond_a_limit_is_refused_with_that_limit(tmp_path, monk
 
 @ONLY_LINUX
 def test_a_page_of_parquet_may_not_ask_for_more_memory_than_its_file_declares(read, tmp_path):
-    options = {"use_dictionary": False, "write_statistics": False, "compression": "zstd"}
+    options = {"use_dictionary": False, "write_statistics": False, "compression": "zstd", "data_page_version": "1.0"}
     data = parquet_file(tmp_path, pa.array(["x" * 1_000_000]), **options).read_bytes()
     # The header of the page has its unpacked and its packed size. The former grows from 1,000,010 to 2,147,483,647,
     # which takes two more bytes in Thrift's compact protocol. So the latter shrinks by two.

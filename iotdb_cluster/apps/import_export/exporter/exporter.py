@@ -48,6 +48,7 @@ from iotdb_cluster.sql.names import name_text, path_text
 from iotdb_cluster.sql.times import time_literal
 from iotdb_cluster.storage.columns.wide_arrays import most_wide_rows
 from iotdb_cluster.system.new_files import make_directories, synced, write_file
+from iotdb_cluster.types.parquet_pages import DATA_PAGE_VERSION
 from iotdb_cluster.types.paths import ROOT, split_series, stored_path
 from iotdb_cluster.types.precision import Precision
 
@@ -114,7 +115,7 @@ class Parts:
         make_directories(self.directory)
         state = self.state
         with synced(self._path(state.parts).open("wb")) as out:
-            pa.parquet.write_table(table, out)
+            pa.parquet.write_table(table, out, data_page_version=DATA_PAGE_VERSION)
         last = table.column(0)[-1].cast(pa.int64()).as_py() if table.schema.names[:1] == [TIME] else None
         self.state = State(state.source, columns_of(table.schema), state.rows + len(table), state.parts + 1, last)
         write_file(self.directory / STATE_FILE, json.dumps(asdict(self.state)).encode())

@@ -16,6 +16,7 @@ from iotdb_cluster.client.encoding.time_texts import time_texts
 from iotdb_cluster.client.tables.arrow import text_sizes_in, type_name_of
 from iotdb_cluster.client.tables.parquet_footer import while_footer_fits
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
+from iotdb_cluster.types.parquet_pages import DATA_PAGE_VERSION
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.schema import LogicalType
 from iotdb_cluster.types.series_footer import SeriesFooter
@@ -50,7 +51,7 @@ def write_parquet(schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO, 
     """Write rows with the types of the result, and the tag keys of their devices. Returns the number of rows."""
     count = 0
     devices = {split_series(path)[0] for path in map(path_in, schema.names) if path}
-    with pyarrow.parquet.ParquetWriter(out, schema) as writer:
+    with pyarrow.parquet.ParquetWriter(out, schema, data_page_version=DATA_PAGE_VERSION) as writer:
         for table in while_footer_fits(_gathered(tables), "export fewer series or a shorter time range into each file"):
             writer.write_table(table)
             count += len(table)

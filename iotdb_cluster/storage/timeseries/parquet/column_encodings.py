@@ -13,6 +13,7 @@ import pyarrow.parquet as pq
 from iotdb_cluster.storage.columns.arrow_arrays import CELL_FIELDS, SCALED_FIELDS, TICKS_FIELD
 from iotdb_cluster.storage.columns.values import Values
 from iotdb_cluster.storage.timeseries.parquet.format import FIXED_COLUMNS, Signature
+from iotdb_cluster.types.parquet_pages import DATA_PAGE_VERSION
 from iotdb_cluster.types.schema import DataType
 
 _FAST_CODEC, _SMALL_CODEC = "lz4", "zstd"
@@ -77,4 +78,5 @@ def parquet_writer(
         write_page_checksum=True,
         write_batch_size=_BATCH_VALUES,
         store_schema=False,
+        data_page_version=DATA_PAGE_VERSION,
     )
