@@ -210,6 +210,7 @@ def test_overlapping_filters_store_a_message_once_also_if_the_session_has_them(r
         mosquitto.publish(*count * [("c/a/t", "10")], ("c/end/t", "1"))
 
     def wait_for_ends(count):
+        wait_for(lambda: rows(root, "SHOW TIMESERIES root.p.c.end.t"), "the series exists")
         wait_for(lambda: [(count,)] == rows(root, "SELECT count(t) FROM root.p.c.end"), "all are stored")
 
     root.execute("CREATE DATABASE root.p")
