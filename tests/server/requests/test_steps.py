@@ -74,6 +74,12 @@ def test_long_strings_count_by_their_bytes(block_of):
     assert cells_of([whole]) == cells_of(pieces)
 
 
+def test_a_sparse_block_with_many_names_is_written_as_a_step():
+    rows = [("root.sg.d", row, {(f"s{row}", DataType.DOUBLE): 1.0}) for row in range(20)]
+    assert steps.is_one_step([placed(sparse_block("root.sg", rows[:5]))])
+    assert not steps.is_one_step([placed(sparse_block("root.sg", rows))])
+
+
 def written_with(*errors):
     """Write 300 strings in three steps, which end with these errors. Return the errors of each step's first row."""
     clock, left = MonotonicClock(), list(errors)

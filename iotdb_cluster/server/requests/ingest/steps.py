@@ -20,6 +20,8 @@ from iotdb_cluster.types.schema import WIDTH_BYTES
 STEP_COST = 400_000
 _DEVICE_COST = 20
 _COLUMN_COST = 32
+_NAME_COST = 8
+"""The cost of a measurement in a sparse block. Such a block is only divided by rows."""
 _BLOCK_COST = 400
 _BYTES_PER_COST = 16
 
@@ -57,7 +59,7 @@ def _cost_of(block: Block) -> int:
     if type(columns) is NumberColumns:
         return cost + _COLUMN_COST * len(columns.heads)
     if isinstance(columns, CellList):
-        return cost + len(columns.kind_of) + len(columns.texts) // _BYTES_PER_COST
+        return cost + _NAME_COST * len(columns.names) + len(columns.kind_of) + len(columns.texts) // _BYTES_PER_COST
     return cost + _COLUMN_COST * len(columns) + _cost_of_table_strings(block)
 
 
