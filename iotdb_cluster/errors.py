@@ -7,6 +7,7 @@ meets it has a remedy, as for a damaged data file.
 import errno
 from collections.abc import Sequence
 from enum import IntEnum
+from typing import Self
 
 WARNING = "warning: "
 """The prefix of the message of a successful status, if the user should see that message."""
@@ -93,6 +94,18 @@ class RequestError(ClusterError):
         """The first message, without what callers add to `message` on its way, such as the number of attempts."""
         if code is not None:
             self.code = code
+
+    def detached(self) -> Self:
+        """Drop the tracebacks of this error and of its causes, and return it. Call this before keeping it as a value.
+
+        A traceback holds the local variables of all callers. If one of them holds the error, that cycle keeps the whole
+        request in memory until the next full garbage collection.
+        """
+        error: BaseException | None = self
+        while error is not None:
+            error.__traceback__ = None
+            error = error.__context__
+        return self
 
     def __str__(self) -> str:
         """Return the text that Thrift clients see: `702 NO_LEADER: what happened`."""

@@ -249,6 +249,7 @@ async def pause(deadline: Deadline, change: Pending[Any] | None = None) -> None:
     except OutcomeUnknown as error:
         if error is not reached:
             raise
+        reached.detached()
 
 
 class _Look(Within[Any]):

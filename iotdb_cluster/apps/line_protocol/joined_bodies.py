@@ -140,7 +140,7 @@ class _Joined:
                 try:
                     check_permitted(list(filter(None, own)), len(own), may_write)
                 except RequestError as error:
-                    results[body] = error
+                    results[body] = error.detached()
         for line, failure in (outcome.failures or {}).items():
             results[self._body_of(line)] = failure
         return results

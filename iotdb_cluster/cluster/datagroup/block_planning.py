@@ -148,7 +148,7 @@ class BasePlanner:
                 check_measurement(measurement)
                 self._checked_measurements.add(measurement)
         except RequestError as refusal:
-            return refusal
+            return refusal.detached()
         return None
 
     def _date_refusal(self, device: str, measurement: str) -> WrongType | None:

@@ -97,7 +97,7 @@ class GroupMoveState:
             check_served(states, None, named)
             check_served(states, self._database_of(target_of(plan)[1]), named)
         except SlotMoving as moving:
-            return moving
+            return moving.detached()
         except RequestError:
             pass  # the planner refuses it
         return None
@@ -116,7 +116,7 @@ class GroupMoveState:
                 step = read_step(entry.body)
                 content = staged_content(self._member.store, step)
             except RequestError as refusal:
-                return refusal
+                return refusal.detached()
             if content is None or step.move == self._giving_up:
                 self._install_wanted(step)
                 return Busy(f"the files of move {step.move} are not here yet")

@@ -282,7 +282,7 @@ class Planner:
                     continue
                 prepared.results.append(prepared.add(plan, data))
             except RequestError as refusal:
-                prepared.results.append(refusal)
+                prepared.results.append(refusal.detached())
         return prepared
 
     def _close_file(self, body: bytes, prepared: Prepared) -> int:

@@ -67,5 +67,5 @@ class TypeRetries:
         try:
             (outcome,) = await self._execute([plan])
         except RequestError as failure:
-            return failure
+            return failure.detached()
         return outcome

@@ -133,7 +133,7 @@ class MetaGroupMember(RaftMember):
             except NotLeader:
                 raise
             except RequestError as refusal:
-                positions.append(refusal)
+                positions.append(refusal.detached())
             else:
                 positions.append(len(payloads))
                 payloads.append(payload)

@@ -181,7 +181,7 @@ class Rest:
                 try:
                     rows.add(device, time, names, kinds, values)
                 except RequestError as error:
-                    refusals.append(error)
+                    refusals.append(error.detached())
             if not rows and not refusals:
                 raise MalformedInput("no record has a value")
             if rows:

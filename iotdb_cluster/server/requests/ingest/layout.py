@@ -259,7 +259,7 @@ def _checked_rows(
         try:
             devices[row] = stored.get(name) or stored.setdefault(name, stored_device(name))
         except RequestError as refusal:
-            refusals.append((refusal, [row]))
+            refusals.append((refusal.detached(), [row]))
             continue
         if error is not None:
             refusals.append((error, [row]))

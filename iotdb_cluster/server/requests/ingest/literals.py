@@ -97,7 +97,7 @@ def _cells_of(
             try:
                 values[number] = value_of(constant, kind, name)
             except RequestError as refusal:
-                refusals.setdefault(number, refusal.with_traceback(None))
+                refusals.setdefault(number, refusal.detached())
     packed = dict(zip(values, packed_cells(list(values.values()), kind), strict=True))
     return [packed.get(number) for number in range(len(constants))]
 

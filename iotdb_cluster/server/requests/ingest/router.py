@@ -129,7 +129,7 @@ class Router:
         try:
             (outcome,) = await self._group_client.leader(row.group, (row.plan,), deadline, may_share=True)
         except RequestError as failure:
-            outcome = failure
+            outcome = failure.detached()
         return outcome and await self._after_refusal(row, outcome, deadline)
 
     async def _after_refusal(self, row: PreparedRow, error: RequestError, deadline: Deadline) -> Outcome:
@@ -146,7 +146,7 @@ class Router:
         try:
             await self.insert_plan(device, encode_plan(plan), deadline)
         except RequestError as refusal:
-            return refusal
+            return refusal.detached()
         return None
 
     async def to_device(self, device: str, plan: bytes, deadline: Deadline, *, may_create: bool) -> None:
@@ -199,7 +199,7 @@ class Router:
             while insert.unsent:
                 await self._group_client.retry_while_moving(partial(self._attempt, insert), deadline)
         except RequestError as failure:
-            insert.refuse(insert.unsent, failure)
+            insert.refuse(insert.unsent, failure.detached())
         return insert.refused
 
     async def _wait_for_flush(self) -> None:
@@ -285,7 +285,7 @@ class Router:
             try:
                 located.append((each, await self._places(each, insert)))
             except RequestError as refusal:
-                insert.refuse([each], refusal)
+                insert.refuse([each], refusal.detached())
         # One table for all blocks. Otherwise a later row of a device could be accepted, but not an earlier one.
         state, table = self._cluster.ready_state(), self._cluster.ready_table()
         # A part with several databases or blocks is written whole or not at all. So it gets only one attempt.
@@ -323,7 +323,7 @@ class Router:
                 places[await self._create_database(path, plan, insert.deadline)] = members
                 self._group_client.note_progress()
             except RequestError as refusal:
-                insert.refuse([own], refusal)
+                insert.refuse([own], refusal.detached())
         return places
 
     def _too_many_databases(self, insert: _Insert) -> RequestError | None:
@@ -336,7 +336,7 @@ class Router:
             try:
                 self._databases.check_count(self._missing_databases(insert.request))
             except RequestError as error:
-                insert.too_many_databases = error
+                insert.too_many_databases = error.detached()
         return insert.too_many_databases
 
     def _missing_databases(self, blocks: Sequence[PlacedBlock]) -> Iterator[str]:

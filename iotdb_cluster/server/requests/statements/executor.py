@@ -340,7 +340,7 @@ class Statements:
                 await change.carry_out(statement)
                 result.warnings.extend(f"statement {number}: {warning}" for warning in change.warnings)
             except RequestError as error:
-                result.outcomes[number] = _without_frames(error)
+                result.outcomes[number] = error.detached()
         await self._insert(inserts, result, session)
         refused = [error for text, error in zip(texts, result.outcomes, strict=True) if error and _INSERT.match(text)]
         if refused:
@@ -364,7 +364,7 @@ class Statements:
                 raise
             outcomes = [error] * len(inserts)
         for number, outcome in zip(inserts, outcomes, strict=True):
-            result.outcomes[number] = outcome and _without_frames(outcome)
+            result.outcomes[number] = outcome and outcome.detached()
         inserts.clear()
 
 
@@ -393,13 +393,6 @@ def _plans_change(statement: sql.Statement) -> bool:
 def _extend(error: RequestError, advice: str) -> None:
     error.message += advice
     error.args = (error.message,)
-
-
-def _without_frames(error: RequestError) -> RequestError:
-    """Drop the tracebacks of an error. Their frames would keep all tokens and rows until the batch ends."""
-    error.__cause__ = None
-    error.__context__ = None
-    return error.with_traceback(None)
 
 
 def _check_assumptions(context: QueryContext, session: Session) -> None:

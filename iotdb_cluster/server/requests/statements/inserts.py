@@ -83,7 +83,7 @@ class InsertStatements:
                 own, outcomes[number] = rows_of(statement)
                 rows += own
             except RequestError as refusal:
-                outcomes[number] = refusal
+                outcomes[number] = refusal.detached()
             owners += [number] * (len(rows) - len(owners))
         blocks = with_likely_times(blocks_of(rows), self._node.precision)
         blocks = with_exact_texts(blocks, self._rules)

@@ -179,7 +179,7 @@ class CurrentClientService(ClientCalls[structs.TSStatus]):
                 await change.carry_out(_creation(*each))
                 outcomes.append(None)
             except RequestError as error:
-                outcomes.append(error)
+                outcomes.append(error.detached())
             warnings += change.warnings
         return self.statuses.of_parts(outcomes) if any(outcomes) else self._success_with(warnings)
 

@@ -35,7 +35,7 @@ def blocks_of_tablets(tablets: Sequence[Tablet], *, is_aligned: bool) -> RowBloc
         try:
             block = _read(tablet, is_aligned=is_aligned)
         except RequestError as refusal:
-            refusals.append((refusal, [position]))
+            refusals.append((refusal.detached(), [position]))
             continue
         if block.rows and block.columns:
             found.append(PlacedBlock(block, np.frombuffer(position.to_bytes(8, "little") * block.rows, "<i8")))

@@ -440,7 +440,7 @@ class SchemaTree:
             self._check_place(self.database_of(device), device)
             self._check_measurement("", device, measurement)
         except RequestError as refusal:
-            return refusal
+            return refusal.detached()
         return PathNotFound(f"series {series_path(device, measurement)} does not exist")
 
     def missing(self, database: str, device: str, measurements: Sequence[Measurement]) -> tuple[Measurement, ...]:
