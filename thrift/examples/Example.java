@@ -2,24 +2,8 @@
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
-import java.io.ByteArrayInputStream;
-import java.nio.ByteBuffer;
-import java.nio.file.Files;
-import java.nio.file.Path;
-import java.security.KeyFactory;
-import java.security.KeyStore;
-import java.security.SecureRandom;
+import module java.base;
 import java.security.cert.Certificate;
-import java.security.cert.CertificateFactory;
-import java.security.spec.PKCS8EncodedKeySpec;
-import java.util.ArrayList;
-import java.util.Base64;
-import java.util.HexFormat;
-import java.util.List;
-import java.util.Map;
-import javax.crypto.Mac;
-import javax.crypto.spec.SecretKeySpec;
-import javax.net.ssl.*;
 import org.apache.iotdb.cluster.extension.thrift.HelloRequest;
 import org.apache.iotdb.cluster.extension.thrift.MetaExtension;
 import org.apache.iotdb.cluster.rpc.thrift.*;
@@ -138,7 +122,7 @@ public class Example {
       while (page != null) {
         // A single column has a value in every row. With more columns, bitmapList says which rows have one.
         while (page.time.hasRemaining()) {
-          System.out.println(page.time.getLong() + " " + page.valueList.get(0).getDouble());
+          IO.println(page.time.getLong() + " " + page.valueList.get(0).getDouble());
         }
         var more = client.fetchResults(new TSFetchResultsReq(session, query, PAGE_ROWS, first.queryId, true));
         check(more.status);
@@ -182,7 +166,7 @@ public class Example {
           for (ByteBuffer batch; (batch = data.fetchSingleSeries(header, reader)).hasRemaining(); ) {
             // The pairs follow their count and their type.
             batch.position(batch.position() + 5);
-            while (batch.hasRemaining()) System.out.println(batch.getLong() + " " + batch.getDouble());
+            while (batch.hasRemaining()) IO.println(batch.getLong() + " " + batch.getDouble());
           }
         }
         data.endQuery(header, node, queryId);
@@ -197,7 +181,7 @@ public class Example {
       long result = ASK_AGAIN;
       while (result == ASK_AGAIN) result = meta.removeNode(new Node(ip, metaPort, 0, 0));
       if (result != AGREE) throw new TException("not removed: " + REFUSALS.get(result));
-      System.out.println(ip + ":" + metaPort + " is leaving");
+      IO.println(ip + ":" + metaPort + " is leaving");
     }
   }
 

@@ -1,8 +1,8 @@
 # Builds the examples with Apache's Thrift compiler. docs/thrift.md says how to run them.
-#   make go     needs Go 1.19 or later
-#   make java   needs a JDK 17 or later, and Maven
-#   make node   needs Node.js 18 or later, and npm
-#   make cpp    needs g++ and the headers of Thrift, Boost and OpenSSL (Debian: libthrift-dev libboost-dev libssl-dev)
+#   make go     needs Go 1.27 or later
+#   make java   needs a JDK 25 and Maven 3.10, or later
+#   make node   needs Node.js 26 or later, and npm
+#   make cpp    needs GCC 16 or later, and the headers of Thrift, Boost and OpenSSL (Debian: libthrift-dev libboost-dev libssl-dev)
 # example.py needs no build.
 
 # Nothing is written below thrift/, because that whole directory is copied into the wheel.
@@ -29,13 +29,16 @@ cpp: $(BUILD)/cpp/example
 $(BUILD)/go/example: example.go $(IDL)
 	$(call generate,go:package_prefix=example/$(COMMA)skip_remote)
 	cp example.go $(@D)
-	cd $(@D) && (test -f go.mod || go mod init example) && go get github.com/apache/thrift/lib/go/thrift@v$(VERSION)
+	cd $(@D) && (test -f go.mod || go mod init example) && go mod edit -go=1.27
+	cd $(@D) && go get github.com/apache/thrift/lib/go/thrift@v$(VERSION)
 	cd $(@D) && go build -buildvcs=false -o example .
 
+# The class path has all jars of the directory, so those of an earlier build must go.
 $(BUILD)/java/example.jar: Example.java pom.xml $(IDL)
 	$(call generate,java:generated_annotations=suppress)
+	rm -f $(@D)/*.jar
 	mvn -q -B dependency:copy-dependencies -Dthrift.version=$(VERSION) -Dexample.directory=$(abspath $(@D)) -DoutputDirectory=$(abspath $(@D))
-	javac -nowarn -cp '$(@D)/*' -sourcepath $(@D) -d $(@D)/classes Example.java
+	javac --release 25 -nowarn -cp '$(@D)/*' -sourcepath $(@D) -d $(@D)/classes Example.java
 	jar cf $@ -C $(@D)/classes .
 
 $(BUILD)/node/example.js: example.js $(IDL)
@@ -47,4 +50,4 @@ CPP_PARTS := rpc_types cluster_types extension_types TSIService RaftService TSMe
 
 $(BUILD)/cpp/example: example.cpp $(IDL)
 	$(call generate,cpp:no_skeleton)
-	$(CXX) -std=c++17 -I$(@D) -o $@ example.cpp $(CPP_PARTS:%=$(@D)/%.cpp) -lthrift -lssl -lcrypto
+	$(CXX) -std=c++23 -I$(@D) -o $@ example.cpp $(CPP_PARTS:%=$(@D)/%.cpp) -lthrift -lssl -lcrypto

@@ -6,9 +6,10 @@
 #include <thrift/transport/TBufferTransports.h>
 #include <thrift/transport/TSSLSocket.h>
 
+#include <bit>
 #include <csignal>
-#include <cstring>
-#include <iostream>
+#include <format>
+#include <print>
 #include <random>
 
 #include "MetaExtension.h"
@@ -57,12 +58,7 @@ struct Bytes {
   }
   int32_t i32() { return integer(4); }
   int64_t i64() { return integer(8); }
-  double f64() {
-    int64_t bits = i64();
-    double value;
-    std::memcpy(&value, &bits, sizeof value);
-    return value;
-  }
+  double f64() { return std::bit_cast<double>(i64()); }
 };
 
 // The connection closes when its last user is destroyed.
@@ -88,9 +84,8 @@ std::shared_ptr<TProtocol> connect(const string& host, int port) {
 }
 
 string hex(const string& bytes) {
-  const char* digits = "0123456789abcdef";
   string text;
-  for (unsigned char byte : bytes) text += {digits[byte >> 4], digits[byte & 15]};
+  for (unsigned char byte : bytes) text += std::format("{:02x}", byte);
   return text;
 }
 
@@ -105,7 +100,7 @@ std::shared_ptr<TProtocol> connect_with_secret(const string& host, int port) {
     ours.nonce.assign(nonce, nonce + sizeof nonce);
     HelloAnswer theirs;
     greeter.hello(theirs, ours);
-    string message = string("caller") + '\0' + hex(ours.nonce) + '\0' + hex(theirs.nonce) + '\0';
+    string message = std::format("caller{0}{1}{0}{2}{0}", '\0', hex(ours.nonce), hex(theirs.nonce));
     auto signed_bytes = reinterpret_cast<const unsigned char*>(message.data());
     HMAC(EVP_sha256(), secret.data(), secret.size(), signed_bytes, message.size(), proof, nullptr);
     greeter.prove(string(proof, proof + sizeof proof));
@@ -115,13 +110,13 @@ std::shared_ptr<TProtocol> connect_with_secret(const string& host, int port) {
 
 void check(const TSStatus& status) {
   const TSStatusType& type = status.statusType;
-  if (type.code != 200) throw std::runtime_error(std::to_string(type.code) + ": " + type.message);
+  if (type.code != 200) throw std::runtime_error(std::format("{}: {}", type.code, type.message));
 }
 
 // A single column has a value in every row. With more columns, bitmapList says which rows have one.
 void print(const TSQueryDataSet& page) {
   Bytes times{page.time}, values{page.valueList.at(0)};
-  while (times.has_more()) std::cout << times.i64() << ' ' << values.f64() << '\n';
+  while (times.has_more()) std::println("{} {}", times.i64(), values.f64());
 }
 
 // Writes rows through the client port, and reads them back.
@@ -214,7 +209,10 @@ void series(const string& host, int port) {
       do {
         data.fetchSingleSeries(batch, header, reader);
         // The pairs follow their count and their type.
-        for (Bytes pairs{batch, 5}; pairs.has_more();) std::cout << pairs.i64() << ' ' << pairs.f64() << '\n';
+        for (Bytes pairs{batch, 5}; pairs.has_more();) {
+          int64_t time = pairs.i64();
+          std::println("{} {}", time, pairs.f64());
+        }
       } while (!batch.empty());
     }
     data.endQuery(header, request.requester, request.queryId);
@@ -230,12 +228,11 @@ void remove(const string& host, int port, const string& ip, int meta_port) {
   int64_t result = ASK_AGAIN;
   while (result == ASK_AGAIN) result = meta.removeNode(node);
   if (result != AGREE) throw std::runtime_error("not removed: " + REFUSALS.at(result));
-  std::cout << ip << ':' << meta_port << " is leaving\n";
+  std::println("{}:{} is leaving", ip, meta_port);
 }
 
 int main(int count, char** values) try {
   std::signal(SIGPIPE, SIG_IGN);  // OpenSSL would raise it on a closed connection.
-  std::cout.precision(17);
   std::vector<string> args(values + 1, values + count);
   if (args.size() == 3 && args[0] == "sql") {
     sql(args[1], std::stoi(args[2]));
@@ -247,6 +244,6 @@ int main(int count, char** values) try {
     throw std::runtime_error(USAGE);
   }
 } catch (const std::exception& error) {
-  std::cerr << error.what() << '\n';
+  std::println(stderr, "{}", error.what());
   return 1;
 }

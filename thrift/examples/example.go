@@ -3,6 +3,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/rand"
@@ -76,7 +77,7 @@ func connectWithSecret(host, port string) (thrift.TClient, thrift.TTransport) {
 		// Both ports have the same hello and prove.
 		greeter := extension.NewMetaExtensionClient(connection)
 		ours := make([]byte, 32)
-		must(rand.Read(ours))
+		rand.Read(ours)
 		theirs := must(greeter.Hello(ctx, &extension.HelloRequest{Nonce: ours})).Nonce
 		proof := hmac.New(sha256.New, []byte(secret))
 		fmt.Fprintf(proof, "caller\x00%x\x00%x\x00", ours, theirs)
@@ -90,11 +91,8 @@ func sql(host, port string) {
 	connection, transport := connect(host, port)
 	defer transport.Close()
 	client := rpc.NewTSIServiceClient(connection)
-	user, password := "root", os.Getenv("IOTDB_PASSWORD")
-	if password == "" {
-		password = "root"
-	}
-	opened := must(client.OpenSession(ctx, &rpc.TSOpenSessionReq{Username: &user, Password: &password}))
+	password := cmp.Or(os.Getenv("IOTDB_PASSWORD"), "root")
+	opened := must(client.OpenSession(ctx, &rpc.TSOpenSessionReq{Username: new("root"), Password: &password}))
 	check(opened.Status)
 	session := opened.GetSessionId()
 	for timestamp, value := range rows {
@@ -132,7 +130,7 @@ func headers(table []byte) (nodes []*cluster.Node) {
 	rest := bytes.NewBuffer(table)
 	i32 := func() int32 { return int32(binary.BigEndian.Uint32(rest.Next(4))) }
 	i32() // the number of slots
-	for count := i32(); count > 0; count-- {
+	for range i32() {
 		ip := string(rest.Next(int(i32())))
 		nodes = append(nodes, &cluster.Node{IP: ip, MetaPort: i32(), NodeIdentifier: i32(), DataPort: i32()})
 		rest.Next(4 * int(i32())) // the node's slots

@@ -33,8 +33,8 @@ function check({ statusType }) {
   if (statusType.code !== 200) fail(`${statusType.code}: ${statusType.message}`);
 }
 
-/** Runs `use` with a connection, and closes that afterwards. */
-async function withConnection(host, port, use) {
+/** Opens a connection, which `using` closes. The clients of all services can send their calls over it. */
+function connect(host, port) {
   const options = { transport: thrift.TFramedTransport, timeout: 30000 };
   const [ca, cert, key] = [env.IOTDB_CA_FILE, env.IOTDB_CERT_FILE, env.IOTDB_KEY_FILE].map(
     (file) => file && fs.readFileSync(file),
@@ -47,28 +47,28 @@ async function withConnection(host, port, use) {
   connection.on("error", (error) => fail(error.message));
   connection.on("timeout", () => fail(`${host}:${port} does not respond`));
   connection.on("close", () => fail(`${host}:${port} has closed the connection`));
-  const result = await use(connection);
-  connection.removeAllListeners("close").end();
-  return result;
+  connection[Symbol.dispose] = () => connection.removeAllListeners("close").end();
+  return connection;
 }
 
-/** Connects to a meta or data port, proves that we know the cluster's secret, and runs `use` with a client. */
-function withSecret(service, host, port, use) {
-  return withConnection(host, port, async (connection) => {
-    if (env.IOTDB_CLUSTER_SECRET) {
-      // Both ports have the same hello and prove.
-      const greeter = thrift.createClient(MetaExtension, connection);
-      const ours = crypto.randomBytes(32);
-      const theirs = (await greeter.hello({ nonce: ours })).nonce;
-      const message = `caller\0${ours.toString("hex")}\0${theirs.toString("hex")}\0`;
-      await greeter.prove(crypto.createHmac("sha256", env.IOTDB_CLUSTER_SECRET).update(message).digest());
-    }
-    return use(thrift.createClient(service, connection));
-  });
+/** Connects to a meta or data port, and proves that we know the cluster's secret. */
+async function connectWithSecret(host, port) {
+  const connection = connect(host, port);
+  if (env.IOTDB_CLUSTER_SECRET) {
+    // Both ports have the same hello and prove.
+    const greeter = thrift.createClient(MetaExtension, connection);
+    const ours = crypto.randomBytes(32);
+    const theirs = (await greeter.hello({ nonce: ours })).nonce;
+    const message = `caller\0${ours.toString("hex")}\0${theirs.toString("hex")}\0`;
+    await greeter.prove(crypto.createHmac("sha256", env.IOTDB_CLUSTER_SECRET).update(message).digest());
+  }
+  return connection;
 }
 
 /** Writes rows through the client port, and reads them back. */
-async function sql(client) {
+async function sql(host, port) {
+  using connection = connect(host, port);
+  const client = thrift.createClient(TSIService, connection);
   // The generated code leaves out the default of client_protocol.
   const login = { client_protocol: 0, username: "root", password: env.IOTDB_PASSWORD || "root" };
   // An i64 arrives as an object. Pass it on as it is: a Number has only 53 bits.
@@ -106,30 +106,34 @@ function* headers(table) {
 }
 
 /** Reads the same points through TSDataService, from the data group that has them. */
-async function series(meta) {
+async function series(host, port) {
+  using connection = await connectWithSecret(host, port);
+  const meta = thrift.createClient(TSMetaService, connection);
   const requester = await meta.checkAlive();
   // Adding a member changes nothing, and returns the partition table.
   const added = await meta.addNode(requester);
   if (added.respNum !== AGREE) fail(`the node is not in a cluster yet: ${added.respNum}`);
   const queryId = crypto.randomInt(2 ** 47);
   for (const header of headers(added.partitionTableBytes)) {
-    await withSecret(TSDataService, header.ip, header.dataPort, async (data) => {
-      for (const path of await data.getAllPaths(header, "root.*.node.temperature")) {
-        const reader = await data.querySingleSeries({ path, queryId, requester, header, dataTypeOrdinal: DOUBLE });
-        for (let batch; (batch = await data.fetchSingleSeries(header, reader)).length > 0; ) {
-          // The pairs follow their count and their type.
-          for (let at = 5; at < batch.length; at += 16) {
-            console.log(`${batch.readBigInt64BE(at)} ${batch.readDoubleBE(at + 8)}`);
-          }
+    using dataConnection = await connectWithSecret(header.ip, header.dataPort);
+    const data = thrift.createClient(TSDataService, dataConnection);
+    for (const path of await data.getAllPaths(header, "root.*.node.temperature")) {
+      const reader = await data.querySingleSeries({ path, queryId, requester, header, dataTypeOrdinal: DOUBLE });
+      for (let batch; (batch = await data.fetchSingleSeries(header, reader)).length > 0; ) {
+        // The pairs follow their count and their type.
+        for (let at = 5; at < batch.length; at += 16) {
+          console.log(`${batch.readBigInt64BE(at)} ${batch.readDoubleBE(at + 8)}`);
         }
       }
-      await data.endQuery(header, requester, queryId);
-    });
+    }
+    await data.endQuery(header, requester, queryId);
   }
 }
 
 /** Removes a node. Its address is enough to name it. */
-async function remove(meta, ip, metaPort) {
+async function remove(host, port, ip, metaPort) {
+  using connection = await connectWithSecret(host, port);
+  const meta = thrift.createClient(TSMetaService, connection);
   let result = ASK_AGAIN;
   while (result === ASK_AGAIN) {
     result = Number(await meta.removeNode({ ip, metaPort, nodeIdentifier: 0, dataPort: 0 }));
@@ -140,11 +144,11 @@ async function remove(meta, ip, metaPort) {
 
 async function main(command, host, port, ip, metaPort) {
   if (command === "sql" && port) {
-    await withConnection(host, port, (connection) => sql(thrift.createClient(TSIService, connection)));
+    await sql(host, port);
   } else if (command === "series" && port) {
-    await withSecret(TSMetaService, host, port, series);
+    await series(host, port);
   } else if (command === "remove" && metaPort) {
-    await withSecret(TSMetaService, host, port, (meta) => remove(meta, ip, Number(metaPort)));
+    await remove(host, port, ip, Number(metaPort));
   } else {
     fail(USAGE);
   }
