@@ -2,7 +2,7 @@
 set -u
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
 export PYTHONUNBUFFERED=1 COLUMNS=120
-# The stage `install` provides every tool, so a skipped test means that something is missing.
+# The stage `install` provides every tool but the toolchains, so a skipped test means that something is missing.
 export PYTEST_ADDOPTS="--no-skips --costs=10 ${PYTEST_ADDOPTS:-}"
 # Tests start hundreds of node processes. Without its bytecode, each would compile the whole project again.
 unset PYTHONDONTWRITEBYTECODE
@@ -35,10 +35,11 @@ install_programs() { # PROGRAM=DEBIAN_PACKAGE...; the path of a file may stand f
   apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" > /dev/null
 }
 
+# The toolchains must already be installed, because Debian's are too old. docs/internals/testing.md names their versions.
 install_all() { # MORE_PROGRAMS...; the Python packages are installed meanwhile.
   install_programs thrift=thrift-compiler chromium=chromium influx=influxdb-client promtool=prometheus \
-    javac=default-jdk-headless mvn=maven curl=curl mosquitto_passwd=mosquitto psql=postgresql-client \
-    systemd-analyze=systemd node=nodejs npm=npm strace=strace nginx=nginx-light "$@" &
+    curl=curl mosquitto_passwd=mosquitto psql=postgresql-client \
+    systemd-analyze=systemd strace=strace nginx=nginx-light "$@" &
   local programs=$! status=0
   # Each target installs its further extras itself. With all of them here, a missing one would go unnoticed.
   make .venv/.has-test || status=1
