@@ -13,7 +13,7 @@ from influxdb_client import Point, WriteOptions, WritePrecision
 from influxdb_client.client.write_api import SYNCHRONOUS
 from influxdb_client_3 import InfluxDBClient3 as Influx3
 from influxdb_client_3 import Point as Point3
-from questdb.ingress import Sender, TimestampNanos
+from questdb import Sender, TimestampNanos
 
 from iotdb_cluster.client.session import Session
 from tests.apps.gateway.rig import Http
