@@ -4,7 +4,6 @@ They are kept in `build/interop` of the checkout, so a second run installs nothi
 """
 
 import fcntl
-import shutil
 import subprocess
 import sys
 import zlib
@@ -13,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.interop.original_clients import NotToBeHad
+from tests.interop.original_clients import JAVAC, NotToBeHad, require
 
 HERE = Path(__file__).parent / "current"
 KEPT = Path(__file__).parents[2] / "build" / "interop"
@@ -23,7 +22,6 @@ TELEGRAF_PLUGINS = (
     "inputs.mock,inputs.opcua,inputs.modbus,inputs.mqtt_consumer,parsers.influx,outputs.influxdb,outputs.influxdb_v2"
 )
 TELEGRAF_INSTALL_S = 1_500
-JAVA = {"java": "default-jre-headless", "javac": "default-jdk-headless", "mvn": "maven"}
 
 IN_VERSION_1_3 = (
     ("org.apache.tsfile.enums.TSDataType", "org.apache.tsfile.file.metadata.enums.TSDataType"),
@@ -76,9 +74,7 @@ def java(artifact: str, version: str, program: str, group: str = "org.apache.iot
     """A Java client, with a program that is compiled against it."""
 
     def install() -> list[str]:
-        for command, package in JAVA.items():
-            if shutil.which(command) is None:
-                raise NotToBeHad(f"{command} is not installed (Debian package {package})")
+        require("java", "javac", "mvn")
         with _installing(f"{artifact}-{version}") as directory:
             jars = directory / "jars"
             if not (directory / "ready").exists():
@@ -96,19 +92,8 @@ def java(artifact: str, version: str, program: str, group: str = "org.apache.iot
                 source = source.replace(new, old)
             (directory / f"{program}.java").write_text(source, encoding="utf-8")
             class_path = f"{directory}:{jars}/*"
-            _run(
-                [
-                    "javac",
-                    "-nowarn",
-                    "-proc:none",
-                    "-encoding",
-                    "UTF-8",
-                    "-cp",
-                    class_path,
-                    directory / f"{program}.java",
-                ]
-            )
-        return ["java", "-Dfile.encoding=UTF-8", "-Xmx256m", "-cp", class_path, program]
+            _run([*JAVAC, "-cp", class_path, directory / f"{program}.java"])
+        return ["java", "-Xmx256m", "-cp", class_path, program]
 
     return Client(install, takes_many_nodes=False)
 
@@ -117,8 +102,7 @@ def go(module: str = "go") -> Client:
     """The Go client, which Telegraf uses, with the program in this directory."""
 
     def install() -> list[str]:
-        if shutil.which("go") is None:
-            raise NotToBeHad("go is not installed (Debian package golang-go)")
+        require("go")
         with _installing(f"{module}-client") as program:
             _run(["go", "build", "-C", HERE / module, "-o", program, "."])
         return [str(program)]
@@ -128,8 +112,7 @@ def go(module: str = "go") -> Client:
 
 def telegraf() -> Path:
     """Telegraf, with only the plugins that its test and the recipes of the manual need."""
-    if shutil.which("go") is None:
-        raise NotToBeHad("go is not installed")
+    require("go")
     with _installing(f"telegraf-{TELEGRAF_VERSION}-{zlib.crc32(TELEGRAF_PLUGINS.encode()):08x}") as directory:
         if not (directory / "telegraf").exists():
             package = f"github.com/influxdata/telegraf/cmd/telegraf@v{TELEGRAF_VERSION}"
@@ -142,8 +125,7 @@ def rust() -> Client:
     """The Rust client, which takes one node."""
 
     def install() -> list[str]:
-        if shutil.which("cargo") is None:
-            raise NotToBeHad("cargo is not installed (Debian package cargo)")
+        require("cargo")
         with _installing("rust-client") as made:
             _run(["cargo", "build", "--locked", "--manifest-path", HERE / "rust" / "Cargo.toml", "--target-dir", made])
         return [str(made / "debug" / "interop")]
@@ -153,7 +135,7 @@ def rust() -> Client:
 
 CLIENTS = {
     "Python 1.3.4": python("1.3.4", "pandas<3"),
-    "Python 2.0.11": python("2.0.11"),
+    "Python 2.0.12": python("2.0.12"),
     "Java Session 1.3.2": java("iotdb-session", "1.3.2", "Sessions"),
     "Java Session 2.0.5": java("iotdb-session", "2.0.5", "Sessions"),
     "Java Session 2.0.12": java("iotdb-session", "2.0.12", "Sessions"),

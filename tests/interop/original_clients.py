@@ -16,7 +16,16 @@ from iotdb_cluster.protocol.wire.idl import thrift_directory
 
 HERE = Path(__file__).parent / "java"
 STRUCTS = Path("org/apache/iotdb/service/rpc/thrift")
-NEEDED = {"java": "default-jre-headless", "javac": "default-jdk-headless", "mvn": "maven", "thrift": "thrift-compiler"}
+SOURCES = {
+    "java": "a JDK 25",
+    "javac": "a JDK 25",
+    "mvn": "Maven 3.10",
+    "go": "Go 1.27",
+    "cargo": "Rust 1.100",
+    "thrift": "the Debian package thrift-compiler",
+}
+"""What to install for each command that builds or runs a client."""
+JAVAC = ("javac", "--release", "25", "-nowarn")
 FETCH_S, BUILD_S = 240, 120
 
 RENAMED = {
@@ -64,18 +73,23 @@ class NotToBeHad(Exception):
     """What the clients need is not on this machine, and cannot be fetched."""
 
 
+def require(*commands: str) -> None:
+    """Raise `NotToBeHad` unless all these commands are installed."""
+    for command in commands:
+        if shutil.which(command) is None:
+            raise NotToBeHad(f"{command} is missing: install {SOURCES[command]}")
+
+
 def built(directory: Path) -> str:
     """The class path of the program `java/Clients.java` and all that it needs; raises `NotToBeHad`."""
-    for command, package in NEEDED.items():
-        if shutil.which(command) is None:
-            raise NotToBeHad(f"{command} is not installed (Debian package {package})")
+    require("java", "javac", "mvn", "thrift")
     jars = _fetched(directory / "jars")
     classes = directory / "classes"
     classes.mkdir()
     _generate(directory)
     sources = [HERE / "Clients.java", *(directory / "src").rglob("*.java")]
     class_path = ":".join([str(classes), *map(str, jars)])
-    _run(["javac", "-nowarn", "-proc:none", "-encoding", "UTF-8", "-cp", class_path, "-d", str(classes), *sources])
+    _run([*JAVAC, "-cp", class_path, "-d", str(classes), *sources])
     return class_path
 
 

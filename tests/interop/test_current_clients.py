@@ -16,7 +16,7 @@ pytestmark = pytest.mark.process
 TALK_S = 120
 ROWS = 10
 ASKS_WITHIN_S = 5
-MOST_USED = ("Python 2.0.11", "JDBC 2.0.12")
+MOST_USED = ("Python 2.0.12", "JDBC 2.0.12")
 
 
 def each_of(clients):
@@ -66,12 +66,12 @@ def test_everything_that_a_client_of_one_node_can_do(cluster, name):
 @pytest.mark.parametrize("unit", ["us", "ns"])
 def test_a_client_of_a_cluster_with_a_finer_unit_of_times(tmp_path, unit):
     with one_node(tmp_path, timestamp_precision=unit) as node:
-        talk([*CLIENTS["Python 2.0.11"].install(), "moments", unit, "{}:{}".format(*node.client_address)])
+        talk([*CLIENTS["Python 2.0.12"].install(), "moments", unit, "{}:{}".format(*node.client_address)])
 
 
 @pytest.mark.parametrize("language", ["Python", pytest.param("Go", marks=pytest.mark.long)])
 def test_tls_with_a_client_certificate(tmp_path, language):
-    program = go("go_tls").install() if language == "Go" else [*CLIENTS["Python 2.0.11"].install(), "tls"]
+    program = go("go_tls").install() if language == "Go" else [*CLIENTS["Python 2.0.12"].install(), "tls"]
     settings = as_settings(issued(tmp_path, "node", "127.0.0.1")) | {"peer_tls": "off"}
     with one_node(tmp_path, tls_client_certificates=True, **settings) as node:
         talk([*program, *map(str, node.client_address), *issued(tmp_path, "anna").values()])

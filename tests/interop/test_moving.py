@@ -48,7 +48,7 @@ def lists_of(node):
 @pytest.mark.long
 def test_the_shipped_script_carries_series_tags_ttls_and_users(tmp_path):
     (recipe,) = tagged_examples(PROJECT / "docs" / "moving.md", "schema")
-    python, _ = CLIENTS["Python 2.0.11"].install()
+    python, _ = CLIENTS["Python 2.0.12"].install()
     with one_node(tmp_path / "old") as old, one_node(tmp_path / "new") as new:
         with Session([old.client_address], dialect="current") as session:
             session.execute_batch(SETUP)

@@ -1,6 +1,5 @@
 """The original's JDBC driver and Session hold their conversations with a cluster of three nodes."""
 
-import os
 import subprocess
 
 import pytest
@@ -20,11 +19,10 @@ def told(tmp_path_factory):
     with running(new_nodes(tmp_path_factory.mktemp("nodes"), 3, replica_num=2, time_zone="+08:00")) as nodes:
         ip, port = nodes[0].client_address
         done = subprocess.run(
-            ["java", "-cp", class_path, "Clients", ip, str(port)],
+            ["java", "-Dstdout.encoding=UTF-8", "-cp", class_path, "Clients", ip, str(port)],
             capture_output=True,
             text=True,
             encoding="utf-8",
-            env={**os.environ, "JAVA_TOOL_OPTIONS": "-Dfile.encoding=UTF-8 -Dstdout.encoding=UTF-8"},
             timeout=TALK_S,
             check=False,
         )
