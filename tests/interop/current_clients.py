@@ -49,11 +49,19 @@ class Client(NamedTuple):
     takes_many_nodes: bool = True
 
 
-def python_environment(name: str, *packages: str) -> Path:
-    """The directory with the programs of a virtual environment that has these packages."""
+def python_environment(name: str, *packages: str, python_version: str | None = None) -> Path:
+    """The directory with the programs of an environment that has these packages.
+
+    It has the Python of the tests, unless `python_version` names another one. That one comes from conda-forge.
+    """
     with _installing(name) as directory:
         if not (directory / "ready").exists():
-            _run([sys.executable, "-m", "venv", "--clear", directory])
+            if python_version is None:
+                _run([sys.executable, "-m", "venv", "--clear", directory])
+            else:
+                require("micromamba")
+                python = [f"python={python_version}", "pip"]
+                _run(["micromamba", "create", "-y", "-q", "-p", directory, "-c", "conda-forge", *python])
             pip = [directory / "bin" / "python", "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
             _run([*pip, *packages])
             (directory / "ready").touch()

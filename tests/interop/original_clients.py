@@ -22,6 +22,7 @@ SOURCES = {
     "mvn": "Maven 3.10",
     "go": "Go 1.27",
     "cargo": "Rust 1.100",
+    "micromamba": "micromamba from conda-forge",
     "thrift": "the Debian package thrift-compiler",
 }
 """What to install for each command that builds or runs a client."""

@@ -19,6 +19,8 @@ pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(1_200)]
 
 PACKAGES = ("apache-superset==6.1.0", "psycopg2-binary", "rich", "cachetools", "flask-caching==2.3.1")
 """Superset does not start without the last three."""
+PYTHON_VERSION = "3.12"
+"""The newest one that Superset supports. Its versions of pandas and PyArrow have no wheels for Python 3.14."""
 LOGIN = {"username": "admin", "password": "admin"}
 TIMEOUT_S = 300
 
@@ -65,7 +67,7 @@ def port(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def superset(port, tmp_path_factory):
-    programs = python_environment("superset-6.1.0", *PACKAGES)
+    programs = python_environment("superset-6.1.0", *PACKAGES, python_version=PYTHON_VERSION)
     directory = tmp_path_factory.mktemp("superset")
     configuration = directory / "superset_config.py"
     configuration.write_text(CONFIGURATION.format(directory=directory))
