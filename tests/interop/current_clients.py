@@ -17,7 +17,7 @@ from tests.interop.original_clients import JAVAC, NotToBeHad, require
 HERE = Path(__file__).parent / "current"
 KEPT = Path(__file__).parents[2] / "build" / "interop"
 INSTALL_S = 300
-TELEGRAF_VERSION = "1.37.2"
+TELEGRAF_VERSION = "1.41.0"
 TELEGRAF_PLUGINS = (
     "inputs.mock,inputs.opcua,inputs.modbus,inputs.mqtt_consumer,parsers.influx,outputs.influxdb,outputs.influxdb_v2"
 )
