@@ -467,7 +467,8 @@ def _column(array: Any, data_type: DataType, count: int) -> Column:
     if data_type is DataType.TEXT:
         texts = pc.cast(array, pa.binary()).to_pylist()
         return Column(object_array([b"" if text is None else text for text in texts]), valid)
-    typed = pc.cast(array, ARROW_TYPES[data_type], safe=False)
+    wanted = ARROW_TYPES[data_type]
+    typed = array if array.type == wanted else pc.cast(array, wanted, safe=False)
     if valid is not None:
         typed = typed.fill_null(False if data_type is DataType.BOOLEAN else 0)
     return Column(typed.to_numpy(zero_copy_only=False).astype(NATIVE[data_type], copy=False), valid)

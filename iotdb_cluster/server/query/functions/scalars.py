@@ -50,7 +50,7 @@ class Scalar:
 
 def as_double(array: Array) -> Array:
     """Convert numbers to DOUBLE."""
-    return pc.cast(array, pa.float64(), safe=False)
+    return array if pa.types.is_float64(array.type) else pc.cast(array, pa.float64(), safe=False)
 
 
 def as_text(array: Array) -> Array:

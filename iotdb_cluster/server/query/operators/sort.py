@@ -52,6 +52,8 @@ def materialize(
         extra = _COPIED_BYTES + (_ORDER_BYTES if keys else 0)
         while len(rows := await stream.next_rows()):
             guard.check()
+            if keys and limit is not None:
+                rows = _only_candidates(rows, keys[0], limit)
             append_batch(parts, rows)
             count, size = count + len(rows), size + rows.size_bytes
             if limit is not None and count > 2 * limit and (count > _LEAST_SORTED or size > guard.spare_bytes // 4):
@@ -100,6 +102,12 @@ def _joined(parts: list[Rows], keys: Sequence[SortColumn], limit: int | None) ->
         order = _order(columns, keys)[:limit]
         columns = [columns.pop(0).where(order) for _ in range(len(columns))]
     return Rows(columns[0].values, tuple(columns[1:]))
+
+
+def _only_candidates(rows: Rows, key: SortColumn, limit: int) -> Rows:
+    """Drop most rows of a batch that cannot be among the first `limit`, so that they need not be copied."""
+    candidates = _candidates([Column(rows.times), *rows.columns], key, limit)
+    return rows if candidates is None else rows.take(np.flatnonzero(candidates))
 
 
 def _candidates(columns: Sequence[Column], key: SortColumn, limit: int) -> Mask | None:
