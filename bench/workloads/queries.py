@@ -24,7 +24,7 @@ TIMES = BEGIN_MS + STEP_MS * np.arange(ROWS)
 HOURS = f"GROUP BY ([{BEGIN_MS}, {BEGIN_MS + 24 * HOUR_MS}), 1h)"
 MINUTES = f"GROUP BY ([{BEGIN_MS}, {BEGIN_MS + HOUR_MS}), 1m)"
 ROUNDS, SMALL_REPEATS, DASHBOARD_REPEATS = 4, 100, 21
-OFFICIAL_CLIENT = ("apache-iotdb==2.0.11", "thrift", "tzlocal")
+OFFICIAL_CLIENT = ("apache-iotdb==2.0.12", "thrift", "tzlocal")
 TIGHT_LIMIT_MB = 16
 """A limit on the memory of a query that is a quarter of the points' size."""
 
