@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.package.building import KEPT_VARIABLE, build_base, build_packages
+from tests.package.building import KEPT_VARIABLE, build_base, build_packages, build_previous_package
 
 
 @pytest.fixture(scope="session")
@@ -20,6 +20,11 @@ def built(tmp_path_factory):
 @pytest.fixture(scope="session")
 def packages(built):
     return build_packages(built)
+
+
+@pytest.fixture(scope="session")
+def previous_package(built):
+    return build_previous_package(built)
 
 
 @pytest.fixture(scope="session")

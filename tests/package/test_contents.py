@@ -1,6 +1,7 @@
 """What the package and the collected wheels hold."""
 
 import re
+import sys
 
 import pytest
 from packaging.utils import canonicalize_name
@@ -33,7 +34,7 @@ def test_lintian_reports_only_what_is_explained(packages):
 
 
 def test_pip_installs_the_wheels_without_a_network(packages, tmp_path):
-    on_host("/usr/bin/python3", "-m", "venv", tmp_path)
+    on_host(sys.executable, "-m", "venv", tmp_path)
     with namespace(f"{NAME}-offline") as offline:
         wheels = ["--no-index", "--no-compile", "--find-links", packages[0].parent / "wheels"]
         on_host("ip", "netns", "exec", offline, tmp_path / "bin/pip", "--isolated", "install", *wheels, "iotdb-cluster")

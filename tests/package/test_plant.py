@@ -16,6 +16,7 @@ from itertools import pairwise
 import pytest
 
 from iotdb_cluster.apps.backup.archive import open_archive
+from tests.package.building import PYTHON
 from tests.package.containers import network_of, wait_until
 from tests.package.sensors import DIRECT, PUBLISHED, START_MS
 from tests.project.pages import PROJECT
@@ -37,7 +38,8 @@ def test_the_life_of_a_plant(base, packages, tmp_path):
         for machine in machines:
             install(machine, old)
         set_up_nodes(nodes)
-        set_up_subscriber_and_backup(first, server)
+        set_up_subscriber(first, server)
+        set_up_backup(first)
         set_up_pipe(first, server)
 
         with running_sensors(server, first, tmp_path / "sensors") as sensors:
@@ -51,10 +53,7 @@ def test_the_life_of_a_plant(base, packages, tmp_path):
             sensors.wait_for_more()
             assert failures == sensors.failures, "no write fails while the nodes restart"
 
-        expected = [(START_MS + number, float(number)) for number in range(sensors.count)]
-        wait_until(lambda: len(points_of(first, PUBLISHED)) >= len(expected), "the subscriber has caught up")
-        for node in nodes:
-            assert (expected, expected) == (points_of(node, DIRECT), points_of(node, PUBLISHED))
+        expected = check_points(nodes, sensors.count)
         at_centre = [device.replace("root.plant", "root.ulm") for device in (DIRECT, PUBLISHED)]
         wait_until(lambda: [expected] * 2 == [points_of(server, each) for each in at_centre], "the centre has all")
         back_up_with_mistakes(first)
@@ -64,6 +63,31 @@ def test_the_life_of_a_plant(base, packages, tmp_path):
         check_priorities(first)
         purge_and_install_again(server, new)
         assert expected == points_of(server, at_centre[0])
+
+
+def test_the_previous_release_upgrades_node_by_node(base, previous_package, packages, tmp_path):
+    """Its package runs with another Python. One machine also goes back, while the cluster has the old format."""
+    _, new = packages
+    with network_of(base, tmp_path, [1, 2, 3, 5]) as machines:
+        *nodes, server = machines
+        first = nodes[0]
+        for node in nodes:
+            install(node, previous_package)
+        set_up_nodes(nodes)
+        set_up_subscriber(first, server)
+
+        with running_sensors(server, first, tmp_path / "sensors") as sensors:
+            upgrade(first, new)
+            go_back(first, previous_package)
+            for node in nodes:
+                upgrade(node, new)
+                sensors.wait_for_more()
+            assert 0 == sensors.failures
+
+        wait_until(lambda: "the upgrade is complete" in first.shell("iotdb-cluster status"), "the format has risen")
+        check_points(nodes, sensors.count)
+        for node in nodes:
+            assert str(PYTHON) == node.shell(f"readlink /proc/{node.pid_of(NODE)}/exe").strip()
 
 
 # ---- the steps
@@ -91,11 +115,14 @@ def set_up_nodes(nodes):
         node.follow("guide/set-up.md", "On any machine: check")
 
 
-def set_up_subscriber_and_backup(first, server):
+def set_up_subscriber(first, server):
     server.follow("guide/write.md", "The broker")
     first.follow("guide/write.md", "The subscriber")
     wait_until(lambda: "broker_subscribed" in first.shell(f"journalctl -u {SUBSCRIBER}"), "the subscriber is ready")
     first.follow("guide/write.md", "A first reading")
+
+
+def set_up_backup(first):
     first.shell("mkdir /mnt/backups /mnt/copy")
     first.follow("backup.md", "Every night")
     assert list((first.root / "mnt/copy/root.plant").glob("*/data.parquet"))
@@ -175,6 +202,22 @@ def upgrade(node, package):
     node.follow("upgrade.md", "Restart the node")
     assert {"2"} == set(revisions_in(node, NODE))
     assert set(revisions_in(node, SUBSCRIBER)) <= {"2"}
+
+
+def go_back(node, package):
+    node.shell("mkdir previous")
+    node.receive(package, to="previous")
+    node.follow("upgrade.md", "Go back node by node")
+    assert {"1"} == set(revisions_in(node, NODE))
+
+
+def check_points(nodes, count):
+    """Each node has all points of both sensors. Returns those of one sensor."""
+    expected = [(START_MS + number, float(number)) for number in range(count)]
+    wait_until(lambda: len(points_of(nodes[0], PUBLISHED)) >= count, "the subscriber has caught up")
+    for node in nodes:
+        assert (expected, expected) == (points_of(node, DIRECT), points_of(node, PUBLISHED))
+    return expected
 
 
 def restart_all_at_once(nodes):
