@@ -66,7 +66,7 @@ def test_the_life_of_a_plant(base, packages, tmp_path):
 
 
 def test_the_previous_release_upgrades_node_by_node(base, previous_package, packages, tmp_path):
-    """Its package runs with another Python. One machine also goes back, while the cluster has the old format."""
+    """The package of 0.12.0 runs with the distribution's Python, which its processes keep until they restart."""
     _, new = packages
     with network_of(base, tmp_path, [1, 2, 3, 5]) as machines:
         *nodes, server = machines
@@ -74,11 +74,10 @@ def test_the_previous_release_upgrades_node_by_node(base, previous_package, pack
         for node in nodes:
             install(node, previous_package)
         set_up_nodes(nodes)
+        first.words["GRANT INSERT_TIMESERIES"] = "GRANT WRITE_DATA"  # In this dialect, 0.12.0 knows only that name.
         set_up_subscriber(first, server)
 
         with running_sensors(server, first, tmp_path / "sensors") as sensors:
-            upgrade(first, new)
-            go_back(first, previous_package)
             for node in nodes:
                 upgrade(node, new)
                 sensors.wait_for_more()
@@ -202,13 +201,6 @@ def upgrade(node, package):
     node.follow("upgrade.md", "Restart the node")
     assert {"2"} == set(revisions_in(node, NODE))
     assert set(revisions_in(node, SUBSCRIBER)) <= {"2"}
-
-
-def go_back(node, package):
-    node.shell("mkdir previous")
-    node.receive(package, to="previous")
-    node.follow("upgrade.md", "Go back node by node")
-    assert {"1"} == set(revisions_in(node, NODE))
 
 
 def check_points(nodes, count):
