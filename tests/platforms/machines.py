@@ -18,8 +18,7 @@ from packaging.requirements import Requirement
 from tests import ports
 from tests.project.installing import PIP, PROJECT
 
-PYTHON_VERSION = "3.11"
-"""Later ones call functions of Windows that Wine 8 lacks."""
+PYTHON_VERSION = (PROJECT / ".python-version").read_text().strip()
 PINS = PROJECT / "constraints.txt"
 
 
