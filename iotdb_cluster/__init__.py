@@ -16,6 +16,13 @@ import sys
 if sys.argv[:1] == ["-m"] and not sys.flags.safe_path and sys.orig_argv[-len(sys.argv)].partition(".")[0] == __name__:
     del sys.path[0]
 
+# pip checks the version, but a clone can be updated below an older environment.
+if sys.version_info < (3, 14):  # noqa: UP036
+    raise ImportError(
+        f"iotdb-cluster needs Python 3.14 or later, but {sys.executable} is older. "
+        "Follow 'Moving to Python 3.14' in CHANGELOG.md"
+    )
+
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 

@@ -44,6 +44,13 @@ def test_an_old_python_or_none_is_named(tmp_path: Path, script: str) -> None:
         assert f"{script}: {python}: is not Python 3.14 or later; IOTDB_PYTHON names another" == line
 
 
+def test_the_package_names_the_remedy_if_an_old_python_imports_it() -> None:
+    code = "import sys; sys.version_info = (3, 13, 5); import iotdb_cluster"
+    done = subprocess.run([sys.executable, "-c", code], cwd=PROJECT, capture_output=True, text=True, check=False)
+    assert f"needs Python 3.14 or later, but {sys.executable} is older. Follow 'Moving to Python 3.14'" in done.stderr
+    assert "#### Moving to Python 3.14" in (PROJECT / "CHANGELOG.md").read_text()
+
+
 def test_a_python_without_the_libraries_is_told_how_to_get_them(tmp_path: Path) -> None:
     bare = stand_in(tmp_path / "bare", 'case "$*" in *numpy*) exit 1 ;; esac')
     line = complaint("start-node.sh", bare, "-c", str(tmp_path))
