@@ -1,5 +1,8 @@
 """The calls to the client port of a cluster that all kinds of sessions share."""
 
+# Some types are imported only for the type checker. Without this, `inspect.signature` would fail on public methods.
+from __future__ import annotations
+
 import os
 import re
 from collections.abc import Callable, Iterator, Sequence

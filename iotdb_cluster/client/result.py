@@ -1,5 +1,8 @@
 """The result of a query: columns with their types, and rows that arrive in pages."""
 
+# Some types are imported only for the type checker. Without this, `inspect.signature` would fail on public methods.
+from __future__ import annotations
+
 import re
 from collections.abc import Callable, Iterator
 from contextlib import suppress
