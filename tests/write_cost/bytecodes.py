@@ -29,6 +29,8 @@ def bytecodes_in(work: Callable[[], object]) -> Counter[str]:
                 counts[name] += 1
             return on_step
 
+        # Python ignores the request for opcodes in a function's first call, unless the frame is traced already.
+        frame.f_trace = on_step
         frame.f_trace_opcodes, frame.f_trace_lines = True, False
         return on_step
 
