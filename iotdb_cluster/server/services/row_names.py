@@ -20,6 +20,7 @@ from iotdb_cluster.protocol.wire.limits import Limits
 from iotdb_cluster.server.requests.ingest.layout import Positions, RowLayout, RowNames, stored_device
 from iotdb_cluster.storage.columns.shapes import Shapes
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
+from iotdb_cluster.types.helpers.name_caches import with_names
 
 DEVICES_MAX_BYTES = 32 << 20
 """The size limit of the cache of device names. It holds about 100,000 devices."""
@@ -78,13 +79,13 @@ class RowNamesReader:
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
-        self._devices: BoundedCache[bytes, str] = BoundedCache(DEVICES_MAX_BYTES)
+        self._devices: BoundedCache[bytes, str] = with_names(BoundedCache(DEVICES_MAX_BYTES))
         """A cache of the device paths that were found valid, spelled as the database stores them.
 
         The key is the last byte of the encoded length, followed by the name.
         """
         self._lists: BoundedCache[bytes, tuple[str, ...]] = BoundedCache(LISTS_MAX_BYTES)
-        self._earlier: BoundedCache[bytes, _Earlier] = BoundedCache(LAYOUTS_MAX_BYTES)
+        self._earlier: BoundedCache[bytes, _Earlier] = with_names(BoundedCache(LAYOUTS_MAX_BYTES))
         """The names and layouts of earlier requests, keyed by the first bytes of their encoded names."""
 
     def read(self, data: bytes, at: int, values: Kind) -> RequestHead:

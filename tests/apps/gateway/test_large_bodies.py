@@ -15,6 +15,7 @@ from iotdb_cluster.apps.gateway.conversions import BATCH_MAX_BYTES, LARGER_BODIE
 from iotdb_cluster.apps.gateway.rest.rows import JsonRows
 from iotdb_cluster.apps.line_protocol.writer import LineWriter
 from iotdb_cluster.errors import Busy
+from iotdb_cluster.system.admission import HUGE_REQUEST_BYTES
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.write_limits import ROW_FIELDS_MAX
 from tests.apps.gateway.rig import ROOT, gateway
@@ -32,6 +33,16 @@ def test_small_bodies_and_ordinary_batches_do_not_wait_behind_the_largest():
             running.enter_context(conversions.permit(100))
         with pytest.raises(Busy, match="had no effect"):
             running.enter_context(conversions.permit(BATCH_MAX_BYTES + 1))
+
+
+def test_only_one_huge_body_is_converted_at_a_time():
+    conversions = Conversions(wait_s=0)
+    for _ in range(2):
+        with conversions.permit(HUGE_REQUEST_BYTES + 1):
+            with pytest.raises(Busy), conversions.permit(HUGE_REQUEST_BYTES + 1):
+                pass
+            with conversions.permit(HUGE_REQUEST_BYTES):
+                pass
 
 
 def test_the_largest_bodies_wait_before_they_are_decompressed(monkeypatch):
