@@ -14,9 +14,11 @@ from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.protocol.rpc import connection
 from iotdb_cluster.server.requests import databases, regions
 from iotdb_cluster.server.requests.ingest import steps as ingest_steps
+from iotdb_cluster.server.services.current import writes as current_writes
 from iotdb_cluster.server.services.v2020 import tablets
 from iotdb_cluster.system import admission
 from tests.client.internal import internal
+from tests.nodes.current_client import IDL as CURRENT
 from tests.nodes.current_client import TEXT, current_session, packed
 from tests.nodes.rig import code
 from tests.nodes.writes.test_large_writes import insert_batch
@@ -136,6 +138,24 @@ def test_only_steps_and_huge_writes_need_the_permit_for_writing(
     with current_session(node) as current:
         assert 200 == (code(insert_batch(session, *tablet).status) if is_old else current.insert_tablet(*tablet).code)
     assert {needs_permit} == has_permit
+
+
+@pytest.mark.parametrize(("rows", "needs_permit"), [(5, False), (6, True)])
+def test_many_strings_are_converted_with_the_permit_for_writing(node, new_name, monkeypatch, rows, needs_permit):
+    monkeypatch.setattr(current_writes, "_TEXTS_OF_A_STEP", 5)
+    has_permit, convert = [], current_writes.blocks_of_texts
+
+    def noting(*arguments, **options):
+        has_permit.append(not node.admission.writing_permit.has_room(""))
+        return convert(*arguments, **options)
+
+    monkeypatch.setattr(current_writes, "blocks_of_texts", noting)
+    request = CURRENT.TSInsertStringRecordsReq(
+        0, [f"{new_name()}.d"] * rows, [["v"]] * rows, [["1.5"]] * rows, list(range(T, T + rows))
+    )
+    with current_session(node) as current:
+        assert 200 == current.client.insertStringRecords(request).code
+    assert [needs_permit] == has_permit
 
 
 def test_a_large_write_goes_on_if_the_permit_stays_taken(node, client, new_name, monkeypatch):

@@ -1,6 +1,7 @@
 """Converts rows of texts from current clients to typed values. A new series gets the type that fits its text."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import cache, partial
 from typing import NamedTuple
 
 from iotdb_cluster.errors import MalformedInput, RequestError, ValueRefused, WrongType
@@ -43,9 +44,10 @@ async def blocks_of_texts(
     heads = _heads_of(devices, measurements)
     types = await _types_of([head.paths for head in heads], texts, finder)
     known_columns: dict[tuple[RowColumn, ...], tuple[RowColumn, ...]] = {}
+    column_of = cache(partial(column_for, is_aligned=is_aligned))
     rows: list[TypedRow] = []
     for row, (head, time) in enumerate(zip(heads, times, strict=True)):
-        cells = _typed_cells(head.names, list(map(types.get, head.paths)), texts[row], is_aligned=is_aligned)
+        cells = _typed_cells(head.names, list(map(types.get, head.paths)), texts[row], column_of)
         columns = tuple(cells.columns)
         rows.append(TypedRow(head.device, time, known_columns.setdefault(columns, columns), tuple(cells.values)))
         if cells.error is not None:
@@ -86,7 +88,10 @@ class _Cells(NamedTuple):
 
 
 def _typed_cells(
-    names: Sequence[str], kinds: Sequence[SqlType | None], texts: Sequence[str], *, is_aligned: bool
+    names: Sequence[str],
+    kinds: Sequence[SqlType | None],
+    texts: Sequence[str],
+    column_of: Callable[[str, SqlType], RowColumn],
 ) -> _Cells:
     """Convert the strings of one row to values of the given types. A type may be None only if its string is missing."""
     if len(names) != len(texts):
@@ -101,7 +106,7 @@ def _typed_cells(
         except ValueRefused as error:
             first_error = first_error or WrongType(error.message)
         else:
-            columns.append(column_for(name, kind, is_aligned=is_aligned))
+            columns.append(column_of(name, kind))
     if repeated := repeated_measurement([column.name for column in columns]):
         return _Cells((), (), repeated)
     return _Cells(columns, values, first_error)

@@ -36,6 +36,8 @@ requests.
 _OfAnyDevices = structs.TSInsertRecordsReq | structs.TSInsertStringRecordsReq
 _OfOneDevice = structs.TSInsertRecordsOfOneDeviceReq | structs.TSInsertStringRecordsOfOneDeviceReq
 _Lists = tuple[Sequence[str], Sequence[int], Sequence[Sequence[str]], Sequence[Any]]
+_TEXTS_OF_A_STEP = 20_000
+"""The number of strings whose conversion takes as long as a step of a large write. Such work takes turns with those."""
 """The devices, times, measurements and values of rows."""
 
 
@@ -100,7 +102,10 @@ class CurrentWriteService:
     async def _insert_texts(self, rows: _Lists, session: Session, is_aligned: bool | None) -> structs.TSStatus:
         context = self._clients.statements.new_context(session, is_change=True)
         finder = CatalogReader(self._clients.node, context)
-        return await self._insert(await blocks_of_texts(*rows, finder, is_aligned=bool(is_aligned)), session)
+        is_long = sum(map(len, rows[3])) > _TEXTS_OF_A_STEP
+        with self._clients.node.context.admission.writing(is_step=is_long):
+            blocks = await blocks_of_texts(*rows, finder, is_aligned=bool(is_aligned))
+        return await self._insert(blocks, session)
 
     # -- tablets -----------------------------------------------------------------------------------------------------
 
