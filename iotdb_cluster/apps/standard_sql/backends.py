@@ -44,8 +44,8 @@ class Backend:
     stop_step: Callable[[PgError], None]
     wake_up: Callable[[], None]
     """A callback that wakes the connection's thread if it is waiting for the client."""
-    send_in_step: Callable[[PgError], None]
-    """A callback that sends a fatal error to the client if the connection's thread is busy in the engine."""
+    send_in_step: Callable[[PgError], bool]
+    """A callback that sends a fatal error if the connection's thread is busy in the engine. It returns True if so."""
     pid: int = 0
     """The process ID that clients see, assigned by `Backends.listing`.
 
@@ -126,12 +126,18 @@ class Backends:
         with self._guard:
             yield self._by_pid.get(pid)
 
-    def announce_exit(self, reason: PgError) -> None:
-        """Tell all clients why the process is about to exit, even those whose query does not react to a stop."""
+    def announce_exit(self, reason: PgError) -> int:
+        """Tell all clients why the process is about to exit, and return how many know it already.
+
+        These are the clients whose query is in the engine, where it may not react to a stop. The others hear it from
+        the threads of their connections.
+        """
+        told_count = 0
         with self._guard:
             for backend in self._by_pid.values():
                 backend.terminate(reason)
-                backend.send_in_step(reason)
+                told_count += backend.send_in_step(reason)
+        return told_count
 
     def of_user(self, user: str) -> list[Backend]:
         """Return the connections of a user, or all connections if the name is empty. The oldest comes first."""

@@ -232,14 +232,15 @@ class QueryGuard:
         """Return the memory that the translation of one statement may take."""
         return (self._watchdog.settings.pg_memory_limit_mb - IDLE_PROCESS_MB) * MIB
 
-    def call_if_in_step(self, action: Callable[[], None]) -> None:
-        """Call `action` if the connection's thread is in a call of the engine, and keep it there meanwhile.
+    def call_if_in_step(self, action: Callable[[], None]) -> bool:
+        """Call `action` if the connection's thread is in a call of the engine, and tell whether it was.
 
-        That thread does not use its socket during such a call, so `action` may send a message.
+        That thread stays in its call meanwhile, and does not use its socket there. So `action` may send a message.
         """
         with self._lock:
-            if self._step_ends_at_s is not None:
+            if is_in_step := self._step_ends_at_s is not None:
                 action()
+        return is_in_step
 
     def begin_statement(self, timeout_ms: int) -> None:
         """Start a statement with this timeout, where 0 means none.

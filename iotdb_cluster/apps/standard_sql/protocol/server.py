@@ -33,6 +33,7 @@ from iotdb_cluster.errors import Unreachable
 from iotdb_cluster.protocol.rpc.stream import Stream
 from iotdb_cluster.server.node.certificates import node_certificates
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.allocators import resident_bytes
 from iotdb_cluster.system.machine_memory import SHORT_SPARE_MB, Memory, read_memory
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import REMOTE_CLIENT
@@ -50,6 +51,9 @@ LINGER_S = 1.0
 """How long a client may go on sending after a fatal error, so that it gets to read the error."""
 LAST_WORDS_S = 0.05
 """How long idle connections get to send their fatal error before the process exits. Memory may still be growing."""
+BUSY_LAST_WORDS_S = 3.0
+"""The same time for a connection that is encoding rows, unless the process grows by `LAST_GROWTH_BYTES` meanwhile."""
+LAST_GROWTH_BYTES = 64 * MIB
 FAILED_LOGINS_MAX_COUNT = 3
 IDLE_S = 300.0
 IDLE_CHECK_S = 1.0
@@ -134,8 +138,11 @@ class SqlServer:
     def _exit_with_reason(self, status: Exit) -> None:
         """Exit the process for the watchdog, after telling all clients why."""
         try:
-            self._backends.announce_exit(_reason_of_exit(status, self._settings))
+            most_bytes, ends_at_s = resident_bytes() + LAST_GROWTH_BYTES, time.monotonic() + BUSY_LAST_WORDS_S
+            told_count = self._backends.announce_exit(_reason_of_exit(status, self._settings))
             time.sleep(LAST_WORDS_S)
+            while len(self._streams) > told_count and resident_bytes() < most_bytes and time.monotonic() < ends_at_s:
+                time.sleep(LAST_WORDS_S)
         finally:
             self._exit_process(status)
 

@@ -1,13 +1,15 @@
 """Connections, running queries, time and memory are bounded, and a query ends with its client."""
 
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack
+from threading import Event
 
 import psycopg
 import pytest
 from psycopg.errors import QueryCanceled
 
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.apps.standard_sql.protocol import requests, server
 from iotdb_cluster.apps.standard_sql.protocol.exits import Exit
 from iotdb_cluster.apps.standard_sql.protocol.limits import (
     FAILED_CHECKS_MAX_COUNT,
@@ -39,6 +41,30 @@ def test_a_query_is_canceled_and_the_next_one_runs(port, connection):
         running.result()
     connection.cancel_safe()
     assert (1,) == connection.execute("SELECT 1").fetchone()
+
+
+def test_a_client_whose_rows_are_being_encoded_learns_why_the_process_exits(node, monkeypatch):
+    is_encoding, may_go_on, encode = Event(), Event(), requests.data_rows
+
+    def encode_slowly(*arguments):
+        is_encoding.set()
+        may_go_on.wait(60)
+        return encode(*arguments)
+
+    monkeypatch.setattr(requests, "data_rows", encode_slowly)
+    monkeypatch.setattr(server, "BUSY_LAST_WORDS_S", 60)
+    monkeypatch.setattr(server, "resident_bytes", lambda: 0)
+    with sql_port(node) as port, ThreadPoolExecutor() as pool, port.connect() as connection:
+        running = pool.submit(connection.execute, "SELECT * FROM generate_series(1, 100000)")
+        assert is_encoding.wait(60)
+        exiting = pool.submit(port.server._exit_with_reason, Exit.OUT_OF_MEMORY)
+        try:
+            assert not wait([exiting], timeout=10 * server.LAST_WORDS_S).done
+        finally:
+            may_go_on.set()
+        assert "needs more memory than pg_memory_limit_mb" in str(running.exception())
+        exiting.result()
+    assert [Exit.OUT_OF_MEMORY] == port.exits
 
 
 def test_a_query_ends_with_its_client(port):
