@@ -73,6 +73,8 @@ class Admission:
         self.planning_permit = FairSemaphore(1)
         self.writing_permit = FairSemaphore(1)
         """A request keeps it while a leader plans for it. With one permit for both, two nodes could deadlock."""
+        self.writer_advanced_at_s = -inf
+        """When a request with the permit for writing last finished a step, such as one that creates series."""
         self.timeout_ms = timeout_ms
         self.is_flush_behind: Callable[[], bool] = lambda: False
         """A callback that tells whether new points have filled their memory again before the running flush has ended.
@@ -106,16 +108,17 @@ class Admission:
         """
         return nullcontext() if self.ticket is None else self.ticket.holding(self.planning_permit)
 
-    def writing(self, *, is_step: bool) -> AbstractContextManager[None]:
+    def writing(self, note_progress: Callable[[], None], *, is_step: bool) -> AbstractContextManager[None]:
         """Return a context that only one request at a time is in, to send a step of a large write and await its result.
 
-        A write that is not divided counts as a step if its request is huge. The others wait as for `planning`. So a
-        small write finds at most one such step before it.
+        A write that is not divided counts as a step if its request is huge. So a small write finds at most one such
+        step before it. The others wait as for `planning`, and longer while the request inside advances. They then call
+        `note_progress`, so that their timeouts restart.
         """
         ticket = self.ticket
         if ticket is None or not (is_step or ticket.held_bytes > HUGE_REQUEST_BYTES):
             return _NO_PERMIT
-        return ticket.holding(self.writing_permit)
+        return ticket.holding(self.writing_permit, note_progress)
 
     @property
     def waiting_count(self) -> int:
@@ -228,7 +231,7 @@ class Ticket:
     # -- CPU time
 
     @contextmanager
-    def holding(self, permits: FairSemaphore) -> Iterator[None]:
+    def holding(self, permits: FairSemaphore, note_progress: Callable[[], None] = lambda: None) -> Iterator[None]:
         """Hold the permit for planning or for writing, or go on without it if it stays taken.
 
         A request may enter the context again while it is inside.
@@ -236,12 +239,23 @@ class Ticket:
         if permits in self._entered:
             yield
             return
-        ends_at_s = time.monotonic() + min(PLANNING_WAIT_MAX_S, self._wait_limit_s())
-        permit = permits.take("", lambda: time.monotonic() >= ends_at_s)
+        admission, begun_at_s = self._admission, time.monotonic()
+        patience_s = min(PLANNING_WAIT_MAX_S, self._wait_limit_s())
+
+        def gives_up() -> bool:
+            nonlocal begun_at_s
+            if permits is admission.writing_permit and admission.writer_advanced_at_s > begun_at_s:
+                begun_at_s = admission.writer_advanced_at_s
+                note_progress()
+            return time.monotonic() >= begun_at_s + patience_s
+
+        permit = permits.take("", gives_up)
         self._entered.add(permits)
         try:
             yield
         finally:
+            if admission.writing_permit in self._entered:
+                admission.writer_advanced_at_s = time.monotonic()
             self._entered.remove(permits)
             if permit is not None:
                 permits.free(permit)

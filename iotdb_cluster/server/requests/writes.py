@@ -130,7 +130,7 @@ class Writes:
 
     async def insert_tablet(self, device: str, plan: bytes, deadline: Deadline, *, is_step: bool) -> None:
         """Write an encoded tablet of the 2020 interface, or raise its error. `is_step` marks a part of a larger one."""
-        with self._context.admission.writing(is_step=is_step):
+        with self._context.admission.writing(self._group_client.note_progress, is_step=is_step):
             await self._router.insert_plan(device, plan, deadline)
 
     async def insert_rows(self, rows: RowBlocks, deadline: Deadline) -> dict[int, RequestError]:

@@ -3,6 +3,7 @@
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
+from types import SimpleNamespace
 
 import pytest
 
@@ -156,6 +157,24 @@ def test_many_strings_are_converted_with_the_permit_for_writing(node, new_name, 
     with current_session(node) as current:
         assert 200 == current.client.insertStringRecords(request).code
     assert [needs_permit] == has_permit
+
+
+@pytest.mark.parametrize("advances", [False, True])
+def test_a_step_waits_beyond_its_patience_only_while_the_one_before_it_advances(monkeypatch, advances):
+    limits, now_s, noted = admission.Admission(), [0.0], []
+    monkeypatch.setattr(admission, "time", SimpleNamespace(monotonic=lambda: now_s[0]))
+    holder, waiter = admission.Ticket(limits, lambda: False), admission.Ticket(limits, lambda: False)
+
+    def wait_for_ten_seconds(user, gives_up):
+        while now_s[0] < 10 and not gives_up():
+            now_s[0] += 1
+            with holder.holding(limits.planning_permit) if advances else nullcontext():
+                pass
+
+    with holder.holding(limits.writing_permit):
+        monkeypatch.setattr(limits.writing_permit, "take", wait_for_ten_seconds)
+        with waiter.holding(limits.writing_permit, lambda: noted.append(now_s[0])):
+            assert ((10, [*range(1, 10)]) if advances else (3, [])) == (now_s[0], noted)
 
 
 def test_a_large_write_goes_on_if_the_permit_stays_taken(node, client, new_name, monkeypatch):

@@ -172,7 +172,7 @@ class Router:
         """
         refused = {row: error for error, positions in rows.refusals for row in positions}
         if is_one_step(rows.blocks):
-            with self._context.admission.writing(is_step=False):
+            with self._context.admission.writing(self._group_client.note_progress, is_step=False):
                 return refused | await self._insert_step(rows.blocks, rows, deadline)
         failure: RequestError | None = None
         for number, step in enumerate(steps_of(rows.blocks)):
@@ -180,7 +180,7 @@ class Router:
                 refused |= dict.fromkeys(_rows_in(step), failure)
                 continue
             await self._wait_for_flush()
-            with self._context.admission.writing(is_step=True):
+            with self._context.admission.writing(self._group_client.note_progress, is_step=True):
                 errors = await self._insert_step(step, rows, deadline)
             failure = next(filter(_is_interruption, errors.values()), None)
             if failure is None:

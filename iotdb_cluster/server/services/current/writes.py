@@ -103,7 +103,8 @@ class CurrentWriteService:
         context = self._clients.statements.new_context(session, is_change=True)
         finder = CatalogReader(self._clients.node, context)
         is_long = sum(map(len, rows[3])) > _TEXTS_OF_A_STEP
-        with self._clients.node.context.admission.writing(is_step=is_long):
+        node = self._clients.node
+        with node.context.admission.writing(node.group_client.note_progress, is_step=is_long):
             blocks = await blocks_of_texts(*rows, finder, is_aligned=bool(is_aligned))
         return await self._insert(blocks, session)
 
