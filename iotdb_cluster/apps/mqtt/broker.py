@@ -310,6 +310,8 @@ def _tls_context(settings: BrokerSettings) -> ssl.SSLContext:
         context = ssl.create_default_context(cafile=settings.ca_file)
     except OSError as error:
         raise CommandRefused(f"--broker-ca-file {settings.ca_file}: cannot be loaded: {error.strerror}") from error
+    # The strict checks refuse a CA without the extension keyUsage, which `openssl req -x509` omits by default.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     try:
         if settings.cert_file is not None:
             context.load_cert_chain(settings.cert_file, settings.key_file)
