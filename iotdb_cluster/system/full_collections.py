@@ -27,7 +27,7 @@ POSTPONED_CHECKS_MAX = 900
 
 _YOUNG_COLLECTIONS = 10
 """The collections of the middle generation after which a full one is due, as by Python's default."""
-_BLOCKS_PER_YOUNG_COLLECTION = 30_000
+_BLOCKS_PER_YOUNG_COLLECTION = 4 * gc.get_threshold()[0] * (gc.get_threshold()[1] + 1)
 """A node with more objects waits for more of them, until a quarter of its objects may be new."""
 _NEVER = (1 << 31) - 1
 

@@ -31,7 +31,8 @@ def collections(heap):
 def test_a_collection_needs_new_objects_in_proportion_to_the_old_ones(collections):
     assert [False, True] == [collections.should_run(young) for young in (9, 10)]
     large = FullCollections(lambda: 10 * USUAL, lambda: False)
-    assert [False, True] == [large.should_run(young) for young in (99, 100)]
+    # Each of these collections stands for 22,000 new objects, so 34 of them make a quarter of the old ones.
+    assert [False, True] == [large.should_run(young) for young in (33, 34)]
 
 
 def test_a_collection_waits_until_a_large_request_has_ended(heap, collections):
