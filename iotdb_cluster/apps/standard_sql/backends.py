@@ -126,18 +126,19 @@ class Backends:
         with self._guard:
             yield self._by_pid.get(pid)
 
-    def announce_exit(self, reason: PgError) -> int:
-        """Tell all clients why the process is about to exit, and return how many know it already.
+    def announce_exit(self, reason: PgError) -> list[Backend]:
+        """Tell all clients why the process is about to exit, and return the connections of those that know it already.
 
         These are the clients whose query is in the engine, where it may not react to a stop. The others hear it from
         the threads of their connections.
         """
-        told_count = 0
+        told = []
         with self._guard:
             for backend in self._by_pid.values():
                 backend.terminate(reason)
-                told_count += backend.send_in_step(reason)
-        return told_count
+                if backend.send_in_step(reason):
+                    told.append(backend)
+        return told
 
     def of_user(self, user: str) -> list[Backend]:
         """Return the connections of a user, or all connections if the name is empty. The oldest comes first."""

@@ -139,9 +139,13 @@ class SqlServer:
         """Exit the process for the watchdog, after telling all clients why."""
         try:
             most_bytes, ends_at_s = resident_bytes() + LAST_GROWTH_BYTES, time.monotonic() + BUSY_LAST_WORDS_S
-            told_count = self._backends.announce_exit(_reason_of_exit(status, self._settings))
+            told = self._backends.announce_exit(_reason_of_exit(status, self._settings))
             time.sleep(LAST_WORDS_S)
-            while len(self._streams) > told_count and resident_bytes() < most_bytes and time.monotonic() < ends_at_s:
+
+            def is_any_untold() -> bool:
+                return len(self._streams) > sum(not each.has_ended.is_set() for each in told)
+
+            while is_any_untold() and resident_bytes() < most_bytes and time.monotonic() < ends_at_s:
                 time.sleep(LAST_WORDS_S)
         finally:
             self._exit_process(status)

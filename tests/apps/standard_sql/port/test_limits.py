@@ -54,7 +54,9 @@ def test_a_client_whose_rows_are_being_encoded_learns_why_the_process_exits(node
     monkeypatch.setattr(requests, "data_rows", encode_slowly)
     monkeypatch.setattr(server, "BUSY_LAST_WORDS_S", 60)
     monkeypatch.setattr(server, "resident_bytes", lambda: 0)
-    with sql_port(node) as port, ThreadPoolExecutor() as pool, port.connect() as connection:
+    with sql_port(node) as port, ThreadPoolExecutor() as pool, port.connect() as connection, port.connect() as other:
+        pool.submit(other.execute, ENDLESS)  # This one is told at once, and then closes.
+        wait_for(lambda: port.running_count, "the other query runs")
         running = pool.submit(connection.execute, "SELECT * FROM generate_series(1, 100000)")
         assert is_encoding.wait(60)
         exiting = pool.submit(port.server._exit_with_reason, Exit.OUT_OF_MEMORY)
