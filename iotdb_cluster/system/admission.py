@@ -74,7 +74,7 @@ class Admission:
         self.writing_permit = FairSemaphore(1)
         """A request keeps it while a leader plans for it. With one permit for both, two nodes could deadlock."""
         self.writer_advanced_at_s = -inf
-        """When a request with the permit for writing last finished a step, such as one that creates series."""
+        """When the request with the permit for writing last began or finished a step, such as one of new series."""
         self.timeout_ms = timeout_ms
         self.is_flush_behind: Callable[[], bool] = lambda: False
         """A callback that tells whether new points have filled their memory again before the running flush has ended.
@@ -112,8 +112,8 @@ class Admission:
         """Return a context that only one request at a time is in, to send a step of a large write and await its result.
 
         A write that is not divided counts as a step if its request is huge. So a small write finds at most one such
-        step before it. The others wait as for `planning`, and longer while the request inside advances. They then call
-        `note_progress`, so that their timeouts restart.
+        step before it. The others wait in the order of their arrival, and call `note_progress` whenever the request
+        inside advances. If that has stood still for `PLANNING_WAIT_MAX_S`, they go on beside it.
         """
         ticket = self.ticket
         if ticket is None or not (is_step or ticket.held_bytes > HUGE_REQUEST_BYTES):
@@ -163,7 +163,8 @@ class Ticket:
         """The CPU time of the thread at which the request needs a permit. None until its first check."""
         self._waited_s = 0.0
         self._ends_at_s = inf
-        self._entered: set[FairSemaphore] = set()
+        self._entered: dict[FairSemaphore, Permit | None] = {}
+        """The contexts of `holding` that the request is in, each with its permit, or None if it went on without."""
 
     def limit_time(self, left_ms: int) -> None:
         """Note when the client of the running request gives up. Only our own client tells that."""
@@ -239,26 +240,31 @@ class Ticket:
         if permits in self._entered:
             yield
             return
-        admission, begun_at_s = self._admission, time.monotonic()
+        is_for_writing = permits is self._admission.writing_permit
         patience_s = min(PLANNING_WAIT_MAX_S, self._wait_limit_s())
+        since_s = self._admission.writer_advanced_at_s if is_for_writing else time.monotonic()
 
         def gives_up() -> bool:
-            nonlocal begun_at_s
-            if permits is admission.writing_permit and admission.writer_advanced_at_s > begun_at_s:
-                begun_at_s = admission.writer_advanced_at_s
+            nonlocal since_s
+            if is_for_writing and self._admission.writer_advanced_at_s > since_s:
+                since_s = self._admission.writer_advanced_at_s
                 note_progress()
-            return time.monotonic() >= begun_at_s + patience_s
+            return time.monotonic() >= since_s + patience_s
 
-        permit = permits.take("", gives_up)
-        self._entered.add(permits)
+        permit = permits.try_take("") or permits.take("", gives_up)
+        self._entered[permits] = permit
+        self._note_advance()
         try:
             yield
         finally:
-            if admission.writing_permit in self._entered:
-                admission.writer_advanced_at_s = time.monotonic()
-            self._entered.remove(permits)
+            self._note_advance()
+            del self._entered[permits]
             if permit is not None:
                 permits.free(permit)
+
+    def _note_advance(self) -> None:
+        if self._entered.get(self._admission.writing_permit) is not None:
+            self._admission.writer_advanced_at_s = time.monotonic()
 
     @contextmanager
     def measuring(self, cost: StatementCost) -> Iterator[None]:

@@ -177,6 +177,22 @@ def test_a_step_waits_beyond_its_patience_only_while_the_one_before_it_advances(
             assert ((10, [*range(1, 10)]) if advances else (3, [])) == (now_s[0], noted)
 
 
+def test_a_stuck_step_delays_the_steps_of_others_only_once(monkeypatch):
+    limits, now_s = admission.Admission(), [0.0]
+    monkeypatch.setattr(admission, "time", SimpleNamespace(monotonic=lambda: now_s[0]))
+    stuck, other = admission.Ticket(limits, lambda: False), admission.Ticket(limits, lambda: False)
+
+    def wait(user, gives_up):
+        while not gives_up():
+            now_s[0] += 1
+
+    with stuck.holding(limits.writing_permit):
+        monkeypatch.setattr(limits.writing_permit, "take", wait)
+        for _ in range(5):
+            with other.holding(limits.writing_permit), other.holding(limits.planning_permit):
+                assert 3 == now_s[0]
+
+
 def test_a_large_write_goes_on_if_the_permit_stays_taken(node, client, new_name, monkeypatch):
     monkeypatch.setattr(admission, "PLANNING_WAIT_MAX_S", 0.01)
     device, permits = f"{new_name()}.d", node.admission.planning_permit

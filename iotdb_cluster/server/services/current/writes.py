@@ -100,11 +100,10 @@ class CurrentWriteService:
         return await self._insert_texts(_lists(request), session, request.isAligned)
 
     async def _insert_texts(self, rows: _Lists, session: Session, is_aligned: bool | None) -> structs.TSStatus:
-        context = self._clients.statements.new_context(session, is_change=True)
-        finder = CatalogReader(self._clients.node, context)
         is_long = sum(map(len, rows[3])) > _TEXTS_OF_A_STEP
         node = self._clients.node
         with node.context.admission.writing(node.group_client.note_progress, is_step=is_long):
+            finder = CatalogReader(node, self._clients.statements.new_context(session, is_change=True))
             blocks = await blocks_of_texts(*rows, finder, is_aligned=bool(is_aligned))
         return await self._insert(blocks, session)
 
