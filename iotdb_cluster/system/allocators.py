@@ -13,7 +13,6 @@ from typing import NoReturn, Protocol
 import pyarrow as pa
 
 from iotdb_cluster.system.machine_memory import SHORT_SPARE_MB, read_memory
-from iotdb_cluster.types.helpers.name_caches import forget_names
 
 _M_TRIM_THRESHOLD, _M_TOP_PAD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -2, -3, -8
 
@@ -130,8 +129,10 @@ class Leftovers:
                 time.sleep(RETURN_PAUSE_S)
 
 
-def watch_leftovers(*, collects_garbage: bool) -> None:
+def watch_leftovers(empty_caches: Callable[[], None], *, collects_garbage: bool) -> None:
     """Run `Leftovers` in a thread, for the rest of the process's life. Does nothing on other systems than Linux.
+
+    `empty_caches` is called when the machine is short of memory.
 
     With `collects_garbage`, an idle process first frees the objects that only reference cycles hold. Python does that
     after a number of new objects, however large they are. A collection stops all threads, so it is not for a process
@@ -140,7 +141,7 @@ def watch_leftovers(*, collects_garbage: bool) -> None:
 
     def release(*, is_idle: bool, is_urgent: bool) -> None:
         if is_urgent:
-            forget_names()
+            empty_caches()
         if collects_garbage and is_idle:
             gc.collect()
         return_freed_memory()

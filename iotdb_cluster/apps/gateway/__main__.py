@@ -76,6 +76,7 @@ def gateway(
     from iotdb_cluster.client.connections.failover import parse_address, parse_addresses
     from iotdb_cluster.system.allocators import keep_freed_memory, watch_leftovers
     from iotdb_cluster.tls import Certificates, CheckedCertificates, Tls
+    from iotdb_cluster.types.helpers.name_caches import forget_names
 
     outlive_hangups()
     _set_up_log()
@@ -109,7 +110,7 @@ def gateway(
         keep_freed_memory()
         process = GatewayProcess(settings)
         gc.freeze()  # The libraries live as long as the process, so a collection need not look at them.
-        watch_leftovers(collects_garbage=True)
+        watch_leftovers(forget_names, collects_garbage=True)
         if until_input_ends:
             threading.Thread(target=_stop_at_end_of_input, args=(process,), daemon=True).start()
         # This line tells the parent process the address, and that the gateway accepts connections.

@@ -59,11 +59,12 @@ def main() -> None:
     from iotdb_cluster.apps.standard_sql.engine.self_test import prove_check_of_statements
     from iotdb_cluster.apps.standard_sql.protocol.server import SqlServer
     from iotdb_cluster.system.allocators import watch_leftovers
+    from iotdb_cluster.types.helpers.name_caches import forget_names
 
     prove_check_of_statements()
     server = SqlServer(settings, listener, node, key=os.environ.get(GATEWAY_KEY_VARIABLE, ""), landlock_version=version)
     gc.freeze()  # The libraries live as long as the process, so a collection need not look at them.
-    watch_leftovers(collects_garbage=True)
+    watch_leftovers(forget_names, collects_garbage=True)
     threading.Thread(target=_exit_at_end_of_input, daemon=True).start()
     threading.Thread(target=server.answer_node, args=(link,), daemon=True).start()
     print("files and network" if version >= NETWORK_VERSION else "files" if version else "none", flush=True)

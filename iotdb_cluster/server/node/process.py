@@ -66,6 +66,7 @@ from iotdb_cluster.system.open_files import allow_open_files
 from iotdb_cluster.system.owner_secret import provide_owner_secret
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import ClientProtocol
+from iotdb_cluster.types.helpers.name_caches import forget_names
 from iotdb_cluster.types.helpers.passwords import Hasher
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.status.report import ProcessReport
@@ -396,7 +397,7 @@ def run_node(
     warn_without_lock()
     allow_open_files()
     process = NodeProcess(settings, options, **more)
-    watch_leftovers(collects_garbage=False)
+    watch_leftovers(forget_names, collects_garbage=False)
     received: list[int] = []
 
     def stop(number: int, frame: object) -> None:
