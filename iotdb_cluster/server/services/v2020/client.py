@@ -272,7 +272,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
         """Write many rows of one device, given as columns.
 
         An error refuses all rows, except that rows older than the TTL are refused one by one while the others are
-        written.
+        written. A tablet that is divided into steps may be written in part, and its error then says so.
         """
         device, rows = await self._writable(session, request), request.size
         plan = tablet_plan(
