@@ -66,11 +66,15 @@ class Observation:
     """A cap that was reached, or the failure of a small write."""
 
 
-class _Watch:
+class Watch:
     """One observation. Every child of the benchmark that is neither a node nor the observer's is a command."""
 
-    def __init__(self, machine: Machine, node_pids: Sequence[int], other_pids: Sequence[int]) -> None:
+    def __init__(
+        self, benchmark: psutil.Process, machine: Machine, node_pids: Sequence[int], other_pids: Sequence[int]
+    ) -> None:
         self.seen = Observation()
+        self._benchmark = benchmark
+        """The only process whose children may be killed. If it dies, the observer's new parent is a stranger."""
         self._machine = machine
         self._node_pids = node_pids
         self._other_pids = other_pids
@@ -109,7 +113,7 @@ class _Watch:
 
     def _list_processes(self) -> None:
         trees = {}
-        for child in psutil.Process().parent().children():
+        for child in self._benchmark.children():
             if child.pid not in (os.getpid(), *self._other_pids):
                 with suppress(psutil.NoSuchProcess):
                     trees[child.pid] = [child, *child.children(recursive=True)]
@@ -153,10 +157,11 @@ def small_writes() -> tuple[Request, Request]:
     return thrift_call("insertRecord", row), http_post(f"/write?db={SMALL_DATABASE}", b"line v=1.5")
 
 
-def _serve(orders: Connection, machine: Machine) -> None:
+def _serve(orders: Connection, machine: Machine, benchmark_pid: int) -> None:
+    benchmark = psutil.Process(benchmark_pid)
     while order := orders.recv():
         node_pids, other_pids, target = order
-        watch = _Watch(machine, node_pids, other_pids)
+        watch = Watch(benchmark, machine, node_pids, other_pids)
         with ExitStack() as running:
             running.enter_context(repeating(watch.enforce_caps, SAMPLE_S))
             if target is not None:
@@ -175,7 +180,7 @@ class Observer:
     def __init__(self, machine: Machine) -> None:
         spawning = multiprocessing.get_context("spawn")
         self._orders, other_end = spawning.Pipe()
-        self._process = spawning.Process(target=_serve, args=(other_end, machine), daemon=True)
+        self._process = spawning.Process(target=_serve, args=(other_end, machine, os.getpid()), daemon=True)
         self._process.start()
         other_end.close()
 

@@ -7,12 +7,14 @@ import subprocess
 import sys
 from contextlib import ExitStack
 
+import psutil
 import pyarrow as pa
 import pytest
 
 from bench import page
 from bench.__main__ import main
 from bench.answers import check, check_rows
+from bench.extremes.observer import Machine, Watch
 from bench.run import combined
 from bench.systems.cluster import Cluster
 from iotdb_cluster.cli.local.cluster import LOOPBACK, LocalCluster
@@ -33,6 +35,19 @@ def test_a_wrong_row_fails_the_run(rows):
     check_rows(expected[::-1], expected, "right")
     with pytest.raises(AssertionError, match="wrong"):
         check_rows(rows, expected, "wrong")
+
+
+def test_the_observer_watches_no_strangers_once_its_benchmark_is_gone(tmp_path):
+    """It kills what it watches at a cap, and its new parent may be init."""
+    waiting = [sys.executable, "-c", "import sys; sys.stdin.read()"]
+    with subprocess.Popen(waiting, stdin=subprocess.PIPE) as gone:
+        benchmark = psutil.Process(gone.pid)
+    with subprocess.Popen(waiting, stdin=subprocess.PIPE), Machine(tmp_path).installed():
+        watch = Watch(psutil.Process(), Machine(tmp_path), [], [])
+        watch.sample()
+        assert watch.seen.peak_mb > 0
+        with pytest.raises(psutil.NoSuchProcess):
+            Watch(benchmark, Machine(tmp_path), [], [])
 
 
 ABOUT = {"version": "9.0", "measured_at": "2030-01-02T03:04", "cores": 2}
