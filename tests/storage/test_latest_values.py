@@ -3,6 +3,7 @@
 import math
 import tracemalloc
 from dataclasses import replace
+from functools import partial
 from random import Random
 
 import numpy as np
@@ -166,3 +167,20 @@ def test_lines_without_a_time_take_no_step_each_under_the_lock_if_their_time_is_
 
     admit("first")
     assert admit("second") < 1_000
+
+
+def test_finding_free_times_for_a_fleet_takes_time_in_proportion_to_its_devices():
+    now_ms = 1_700_000_000_000
+
+    def third_request(devices):
+        latest, calls = LatestLines(), []
+        # The second request gives half of its devices another timestamp than the others.
+        for count in (devices // 2, devices, devices):
+            body = "\n".join(f"d{number} v=1" for number in range(count)).encode()
+            (batch,) = parse(body, "ns", now_ms * 10**6, Precision.MS)
+            admit = partial(LineAdmission(latest, "root", Precision.MS).admit, batch.rows, batch, np.arange(count))
+            calls.append(calls_in(admit))
+        assert [2] * (devices // 2) + [1] * (devices // 2) == (admit().times - now_ms).tolist()
+        return calls[-1]
+
+    assert third_request(1_000) < 11 * third_request(100)

@@ -81,7 +81,7 @@ class RowWrite(Write):
         self.size_bytes = _ROW_WRITE_BYTES + _VALUE_BYTES * len(names) + sum(map(length_hint, values))
 
     def row_keys(self) -> Times:
-        return np.array([hash(self.device)]) + self.newest
+        return _row_key(self.device, self.newest)
 
     def cells(self, rows: Positions) -> tuple[Positions, Positions]:
         return rows.repeat(len(self.names)), np.tile(hashes_of(self.names), len(rows))
@@ -98,7 +98,7 @@ class RowWrite(Write):
 class RowsWrite(Write):
     """A batch of at least one row. Of several values for one timestamp, the one with the greatest rest counts."""
 
-    __slots__ = ("_at", "_order", "_points", "_row_keys", "devices", "oldest", "rests_ns", "rivals", "times")
+    __slots__ = ("_clock_times", "_order", "_points", "_row_keys", "devices", "oldest", "rests_ns", "rivals", "times")
 
     def __init__(
         self, devices: Sequence[str], times: Times, rests_ns: Times, value_bytes: int, sender: str = ""
@@ -112,11 +112,11 @@ class RowsWrite(Write):
         This write may supersede the one that had them.
         """
         self._row_keys: Times | None = None
-        self._order: Times | None = None
-        self._at: tuple[int | None, dict[str, list[int]]] = None, {}
-        """The timestamp that was last looked up, and its rows by device, with the greatest rest last."""
-        self._points: tuple[Sequence[int] | None, dict[str, Point]] = None, {}
-        """The rows that were last looked up, and their values by measurement."""
+        self._order: Positions | None = None
+        """The order that sorts the rows by their keys, and then by their rests."""
+        self._clock_times: Sequence[int] | None = None
+        self._points: tuple[tuple[str, int] | None, Mapping[str, Point]] = None, {}
+        """The device and timestamp that were last looked up, and their values by measurement."""
 
     def values_of(self, row: int) -> Mapping[str, object]:
         """Return the values of the row at a position by measurement. This is only called for doubtful rows."""
@@ -132,24 +132,30 @@ class RowsWrite(Write):
         return self._row_keys
 
     def point(self, device: str, name: str, time: int) -> Point | None:
-        if (rows := self._rows_at(time).get(device)) is None:
-            return None
-        if rows is not self._points[0]:
-            self._points = rows, {}
-            for row, rest_ns in zip(rows, self.rests_ns[rows].tolist(), strict=True):
-                values = self.values_of(row).items()
-                self._points[1].update({own: Point(rest_ns, value) for own, value in values if value is not None})
+        if (device, time) != self._points[0]:
+            self._points = (device, time), self._points_at(device, time)
         return self._points[1].get(name) or self.rivals.get((device, name, time))
 
     def clock_times(self) -> Iterable[int]:
-        return sorted(set(self.times[self.rests_ns == NO_TIME].tolist()), reverse=True)
+        if self._clock_times is None:
+            self._clock_times = sorted(set(self.times[self.rests_ns == NO_TIME].tolist()), reverse=True)
+        return self._clock_times
 
-    def _rows_at(self, time: int) -> Mapping[str, list[int]]:
-        if self._at[0] != time:
-            if self._order is None:
-                self._order = np.lexsort((self.rests_ns, self.times))
-            first, end = (self.times.searchsorted(time, side, self._order) for side in ("left", "right"))
-            self._at = time, {}
-            for row in self._order[first:end].tolist():
-                self._at[1].setdefault(self.devices[row], []).append(row)
-        return self._at[1]
+    def _points_at(self, device: str, time: int) -> Mapping[str, Point]:
+        """Find the values of a device at a timestamp by binary search, because a request may ask for every device."""
+        keys, key = self.row_keys(), _row_key(device, time)
+        if self._order is None:
+            self._order = np.lexsort((self.rests_ns, keys))
+        first, end = (keys.searchsorted(key, side, self._order).item() for side in ("left", "right"))
+        return {
+            name: Point(self.rests_ns.item(row), value)
+            for row in self._order[first:end].tolist()
+            if self.devices[row] == device
+            for name, value in self.values_of(row).items()
+            if value is not None
+        }
+
+
+def _row_key(device: str, time: int) -> Times:
+    """Return the `Write.row_keys` of one row."""
+    return np.array([hash(device)]) + time
