@@ -3,6 +3,7 @@
 import pytest
 
 from iotdb_cluster.storage.columns.blocks import joined
+from iotdb_cluster.storage.timeseries.parquet import file_layout
 from iotdb_cluster.storage.timeseries.parquet.file_layout import Share, joined_by_kind, layout_of_shares
 from iotdb_cluster.types.plans import DeleteTimeseriesPlan
 from iotdb_cluster.types.schema import DataType
@@ -35,6 +36,14 @@ def own_names(kind, count=10):
 
 def files_for(shares):
     return sorted(sorted(devices) for _, devices in layout_of_shares(shares, kind_cells=65_536))
+
+
+def test_a_kind_is_not_united_with_the_columns_of_files_that_are_full(monkeypatch):
+    united = []
+    monkeypatch.setattr(file_layout, "fits_one_file", lambda columns: united.append(columns) or len(columns) <= 256)
+    files = files_for([share(f"d{kind:04}", own_names(kind, 1), 1) for kind in range(1_024)])
+    assert [256] * 4 == list(map(len, files))
+    assert len(united) <= 1_024
 
 
 def test_large_kinds_get_a_file_each_and_small_ones_share_one():

@@ -186,7 +186,8 @@ def _packed(kinds: Sequence[_Family]) -> list[_Family]:
         narrow = (
             [file for file in files if len(file.columns) <= COLUMNS_MAX] if len(kind.columns) <= COLUMNS_MAX else []
         )
-        file = next((file for file in narrow if fits_one_file(file.columns | kind.columns)), None)
+        roomy = (file for file in narrow if len(file.columns) + len(kind.columns - file.columns) <= COLUMNS_MAX)
+        file = next((file for file in roomy if fits_one_file(file.columns | kind.columns)), None)
         if file is None:
             files.append(replace(kind, devices=list(kind.devices)))
         else:
