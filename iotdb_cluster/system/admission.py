@@ -50,6 +50,11 @@ PLANNING_WAIT_MAX_S = 3.0
 RECENT_S = 600.0
 """The time without a refused request after which an overload counts as over."""
 
+_MEASURING_PAUSE_S = 0.005
+"""The least time between two readings of a heavy statement's CPU time. Each is a system call, and a wide query checks
+its limits for each series.
+"""
+
 _NO_PERMIT = nullcontext()
 
 
@@ -159,6 +164,7 @@ class Ticket:
         self._long_at_cpu_s = inf
         self._cost: StatementCost | None = None
         self._begun_at_cpu_s = 0.0
+        self._measured_at_s = -inf
         self._heavy_at_cpu_s: float | None = None
         """The CPU time of the thread at which the request needs a permit. None until its first check."""
         self._waited_s = 0.0
@@ -339,10 +345,11 @@ class Ticket:
         """Exchange the request's permit for one from the pool for long statements, if it has run for long and one is
         free.
         """
-        if self._held_permit is None:
+        if self._held_permit is None or (now_s := time.monotonic()) < self._measured_at_s + _MEASURING_PAUSE_S:
             return
+        self._measured_at_s = now_s
         self._note_cost()
-        if time.monotonic() < self._long_at_s and time.thread_time() < self._long_at_cpu_s:
+        if now_s < self._long_at_s and time.thread_time() < self._long_at_cpu_s:
             return
         permits, permit = self._held_permit
         long_permits = self._admission.long_permits
