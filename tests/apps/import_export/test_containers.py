@@ -152,13 +152,6 @@ def test_a_workbook_without_a_table_is_not_advised_to_choose_a_sheet(read):
         read(workbook(log=[["time"], ["2024-03-14 10:00"]]))
 
 
-def test_a_strict_workbook_is_not_called_empty(read):
-    relationships = b"schemas.openxmlformats.org/officeDocument/2006/", b"purl.oclc.org/ooxml/officeDocument/"
-    strict = changed(workbook(log=SHEET), **{"xl/workbook.xml": lambda part: part.replace(*relationships)})
-    with pytest.raises(RequestError, match="Strict Open XML.* save it as an ordinary .xlsx or as CSV"):
-        read(strict)
-
-
 def test_a_workbook_with_an_invalid_style_is_refused_with_the_cause(read):
     book = changed(workbook(log=SHEET), **{"xl/styles.xml": lambda part: part.replace(b'val="2"', b'val="34"')})
     with pytest.raises(RequestError, match=r"damaged workbook: Max value is 14\. Save it again"):

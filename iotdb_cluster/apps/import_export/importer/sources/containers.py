@@ -27,7 +27,7 @@ TEXT, PARQUET, WORKBOOK = "text", "Parquet", "Excel workbook"
 STANDARD_INPUT = Path("-")
 
 CHUNK_BYTES = 1024 * 1024
-_WORKBOOK_PART = "xl/workbook.xml"
+WORKBOOK_PART = "xl/workbook.xml"
 
 _DEPTH_MAX = 3
 _MEMBERS_MAX = 10_000
@@ -178,7 +178,7 @@ def _unpacked(name: str, path: Path, spool: Spool, member: str, archives: tuple[
 def _members(name: str, path: Path, spool: Spool, member: str, archives: tuple[str, ...]) -> Iterator[Input]:
     with zipfile.ZipFile(path) as archive:
         names = archive.namelist()
-        if _WORKBOOK_PART in names:
+        if WORKBOOK_PART in names:
             spool.count_unpacked(name, sum(each.file_size for each in archive.infolist()))
             yield Input(name, path, WORKBOOK, archives)
             return

@@ -8,11 +8,13 @@ from datetime import datetime, time, timedelta
 from itertools import chain, islice
 from pathlib import Path
 from typing import Any
+from xml.sax import SAXException
 
 from iotdb_cluster.apps.import_export.importer.layout import listed, printable
 from iotdb_cluster.apps.import_export.importer.sources.containers import CHUNK_BYTES, DAMAGE, Input, Spool
 from iotdb_cluster.apps.import_export.importer.sources.line_cells import trimmed
 from iotdb_cluster.apps.import_export.importer.sources.memory_limit import limited_memory
+from iotdb_cluster.apps.import_export.importer.sources.strict_workbook import is_strict, write_ordinary_copy
 from iotdb_cluster.errors import MalformedInput, ValueRefused
 
 ROWS_MAX_COUNT = 1_048_576
@@ -25,14 +27,19 @@ def sheet_as_csv(file: Input, sheet: str, spool: Spool) -> tuple[Path, str]:
     """Convert the given sheet, or the only one with several columns. Returns the new file and the name of the sheet."""
     import openpyxl  # The import takes a quarter of a second.
 
-    with file.path.open("rb") as stream, limited_memory(file.name, "save the sheet as CSV"), warnings.catch_warnings():
+    with limited_memory(file.name, "save the sheet as CSV"), warnings.catch_warnings():
         # openpyxl warns of the styles and extensions that it would lose if it saved the workbook.
         warnings.simplefilter("ignore", UserWarning)
         try:
-            book = openpyxl.load_workbook(stream, read_only=True, data_only=True, keep_links=False)
-            sheet = _chosen_sheet({each.title: each for each in book.worksheets}, sheet, file.name)
-            return spool.unpack(file.name, _csv_chunks(book[sheet])), sheet
-        except (*DAMAGE, SyntaxError, LookupError, TypeError, AttributeError, OSError) as error:
+            path = file.path
+            if is_strict(path):
+                path = spool.new_path()
+                write_ordinary_copy(file.path, path, _text_of)
+            with path.open("rb") as stream:
+                book = openpyxl.load_workbook(stream, read_only=True, data_only=True, keep_links=False)
+                sheet = _chosen_sheet({each.title: each for each in book.worksheets}, sheet, file.name)
+                return spool.unpack(file.name, _csv_chunks(book[sheet])), sheet
+        except (*DAMAGE, SyntaxError, SAXException, LookupError, TypeError, AttributeError, OSError) as error:
             if isinstance(error, OSError) and error.errno is not None:
                 raise
             # openpyxl wraps some errors in one that only refers to its cause.
@@ -44,11 +51,6 @@ def _chosen_sheet(sheets: dict[str, Any], name: str, file_name: str) -> str:
     def has_table(title: str) -> bool:
         return any(sum(map(bool, row)) > 1 for row in _rows_of(sheets[title]))
 
-    if not sheets:
-        raise ValueRefused(
-            f"{file_name}: has no sheet that can be read. If it is in Excel's format Strict Open XML, save it as an "
-            "ordinary .xlsx or as CSV"
-        )
     if name in sheets and has_table(name):
         return name
     with_table = list(filter(has_table, sheets))
