@@ -2,24 +2,28 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 
 from iotdb_cluster.apps.backup.live_database import LiveDatabase
 from iotdb_cluster.apps.backup.sources import CALL_TIMEOUT_MS, ClusterCalls, state_of
 from iotdb_cluster.apps.backup.watched_writes import send_step
 from iotdb_cluster.client.calls.device_calls import DeviceCalls
 from iotdb_cluster.client.calls.sql_calls import SqlCalls
+from iotdb_cluster.client.result import Result
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest, RenameResponse
 from iotdb_cluster.protocol.payloads.schemas import decode_schemas
-from iotdb_cluster.types.paths import WILDCARD, series_path
+from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.types.paths import WILDCARD, path_above, series_path
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.plans import ChangePropertiesPlan
 from iotdb_cluster.types.schema import TimeseriesSchema
 
 _DEVICES_AT_ONCE = 200
 _CHANGES_AT_ONCE = 100
+_LISTED_AT_ONCE = 10_000
 
 Schemas = dict[str, TimeseriesSchema]
 """Series by their paths."""
@@ -66,6 +70,20 @@ class RenameCalls:
         wanted = set(paths)
         found = {path: schema for path, schema in self.matching(paths).items() if path in wanted}
         return found | self.series_of(device for path in paths for device in self.devices_below(path))
+
+    def in_creation_order(self, series: Sequence[str]) -> list[str]:
+        """Sort series of one database as the 2020 dialect lists them. Those that no longer exist come last.
+
+        That is the order of their creation, except that a sharded database lists one device after the other.
+        """
+        if len(series) < 2:
+            return list(series)
+        statement = f"SHOW TIMESERIES {path_text(path_above(series))}"
+        sql = SqlCalls(self._calls.logins, CALL_TIMEOUT_MS)
+        ask = partial(sql.start, statement, _LISTED_AT_ONCE, is_query=True, repeatable=True)
+        with Result(statement, _LISTED_AT_ONCE, ask) as listing:
+            positions = {text: position for position, text in enumerate(listing.read().columns[0].to_list())}
+        return sorted(series, key=lambda path: positions.get(path_text(path), len(positions)))
 
     def change_properties(self, changes: Sequence[ChangePropertiesPlan]) -> None:
         for low in range(0, len(changes), _CHANGES_AT_ONCE):

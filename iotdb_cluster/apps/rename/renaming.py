@@ -101,8 +101,17 @@ class Renaming:
             self._calls.execute(f"SET TTL TO {path_text(rule)} {ttl_text(ttl_ms)}")
 
     def _create_series(self, pairs: Sequence[SeriesPair]) -> None:
-        """Create the new series of a stage, and give the existing ones the labels and the types that they lack."""
-        missing = sorted((pair.meanwhile for pair in pairs if pair.new is None), key=lambda new: split_series(new.path))
+        """Create the new series of a stage, and give the existing ones the labels and the types that they lack.
+
+        The new series are created in the same order as the old ones, because that order decides the columns of
+        `SELECT *` in the 2020 dialect.
+        """
+        copies = {pair.old_path: pair.meanwhile for pair in pairs if pair.new is None}
+        missing = [
+            copies[path]
+            for _, old_paths in groupby(sorted(copies), self.plan.database_of)
+            for path in self._calls.in_creation_order(list(old_paths))
+        ]
         for database, schemas in groupby(missing, lambda new: self.plan.database_of(new.path)):
             self._calls.database(database).create_series(
                 (device, Measurement(name, new.data_type, new.encoding, new.compression, new.props))
