@@ -99,6 +99,7 @@ class Feature(Enum):
     LISTED_DELETES = FORMAT_13, "deletions with a condition on values"
 
     RUN_INDEXES = FORMAT_13, "results of continuous queries that name the index at which their run began"
+    RUN_CHANGES = FORMAT_13, "records of the points that were lost or restored during a run of a continuous query"
 
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format

@@ -52,6 +52,7 @@ EXPIRY_PAUSES_SECTION = "expiry pauses"
 DEFERRED_WINDOWS_SECTION = "deferred windows"
 WAITING_RESULTS_SECTION = "waiting results"
 INCOMPLETE_RANGES_SECTION = "incomplete ranges"
+RUN_CHANGES_SECTION = "run changes"
 PLACEMENT_SECTION = "placement"
 INCARNATIONS_SECTION = "generations"
 UNKNOWN_DATABASES_SECTION = "unknown databases"
@@ -111,6 +112,7 @@ def encode_state(state: MetaState) -> bytes:
         DEFERRED_WINDOWS_SECTION: state.continuous_queries.encode_deferrals(),
         WAITING_RESULTS_SECTION: state.continuous_queries.encode_waiting(),
         INCOMPLETE_RANGES_SECTION: state.continuous_queries.encode_incomplete(),
+        RUN_CHANGES_SECTION: state.continuous_queries.encode_run_changes(),
         PLACEMENT_SECTION: state.placement != Placement() and encode_placement(state.slot_map, state.placement),
         INCARNATIONS_SECTION: state.incarnations != Incarnations() and state.incarnations.encode(),
         JOBS_SECTION: bool(state.jobs.jobs) and state.jobs.encode(),
@@ -193,6 +195,8 @@ def _with_section(state: MetaState, name: str, data: bytes) -> MetaState:
         return replace(state, continuous_queries=read_all(state.continuous_queries.with_waiting, name, data))
     if name == INCOMPLETE_RANGES_SECTION:
         return replace(state, continuous_queries=read_all(state.continuous_queries.with_incomplete_section, name, data))
+    if name == RUN_CHANGES_SECTION:
+        return replace(state, continuous_queries=read_all(state.continuous_queries.with_run_changes, name, data))
     if name == PLACEMENT_SECTION and state.roster is not None:
         table, placement = read_all(partial(read_placement, table=state.roster.table), name, data)
         return replace(state, roster=replace(state.roster, table=table), placement=placement)

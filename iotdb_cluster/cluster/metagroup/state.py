@@ -502,7 +502,7 @@ class MetaState:
             queries = queries.with_merged(record)
         if change.refilled:
             queries = queries.after_refill(change)
-        return replace(self, continuous_queries=queries, pipes=pipes)
+        return replace(self, pipes=pipes)._with_queries(queries)
 
     def _after_expiry(self, change: ExpiryAllowed) -> MetaState:
         self.require(Feature.EXPIRY_PAUSES if change.has_pause else Feature.WAITING_EXPIRY)
@@ -511,7 +511,13 @@ class MetaState:
         # The first entry for a database only records what its time to live has deleted before.
         guard = self.continuous_queries.guard_of(change.expiry.database)
         pipes = self.pipes if guard is None else self.pipes.after_expiry(change, guard.allowed)
-        return replace(self, continuous_queries=self.continuous_queries.after(change), pipes=pipes)
+        return replace(self, pipes=pipes)._with_queries(self.continuous_queries.after(change))
+
+    def _with_queries(self, queries: ContinuousQueries) -> MetaState:
+        """Return the state with `queries`, after an entry that may have added to their `run_changes`."""
+        if not supports(self.format, Feature.RUN_CHANGES):
+            queries = queries.without_run_changes()
+        return replace(self, continuous_queries=queries)
 
     def _after_pipe_step(self, step: PipeStep) -> MetaState:
         self.require(feature_of_step(step))
@@ -522,7 +528,7 @@ class MetaState:
         after = self._with_pipes(self.pipes.after(step, keeps_notes=supports(self.format, Feature.PIPE_NOTES)))
         if isinstance(step, SourceDamaged) and supports(self.format, Feature.INCOMPLETE_RANGES):
             record = IncompleteRecord.of_loss(step.database, step.loss)
-            return replace(after, continuous_queries=self.continuous_queries.with_incomplete(record))
+            return after._with_queries(self.continuous_queries.with_incomplete(record))
         return after
 
     def _with_pipes(self, pipes: Pipes) -> MetaState:

@@ -28,6 +28,7 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
     RunNotes,
 )
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import SourceDamaged, pipe_payload
+from iotdb_cluster.cluster.metagroup.derived.run_changes import NO_RUN_CHANGES
 from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingResults, joined_waiting
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan, plan_of
 from iotdb_cluster.cluster.metagroup.view import ClusterView
@@ -248,6 +249,8 @@ class ContinuousQueryController:
         has_progress = query.backlog.after_step(step.until, takes=step.takes).taken != query.backlog.taken
         has_news = step.error != query.error or step.deferred_from != query.deferred_from
         has_news |= step.waiting != query.waiting
+        # Only a step clears these changes. If an idle query kept them, they would count against its next run.
+        has_news |= query.run_changes != NO_RUN_CHANGES
         has_gaps = step.notes is not None and bool(step.notes.gaps)
         if has_progress or has_news or has_gaps or (step.takes and query.backlog.waiting):
             await self._group_client.one(META_GROUP, continuous_query_plan(step), self._context.write_deadline())

@@ -51,6 +51,7 @@ from iotdb_cluster.cluster.metagroup.derived.losses import (
     read_losses,
     without_confirmed,
 )
+from iotdb_cluster.cluster.metagroup.derived.run_changes import NO_RUN_CHANGES, RunChanges
 from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingQuery
 from iotdb_cluster.errors import ChangeRunning, MalformedInput, MetadataRefused, NoSuchRollup, RollupExists
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i64, text
@@ -263,11 +264,8 @@ class ContinuousQueries:
         changed: list[ContinuousQuery] = []
         for query in self.readers_of(record.database):
             reached = [query.affected_by(one.span, is_source=True) for one in record.ranges]
-            # A reopened range has whole windows, and the entry knows no schedule. So none is cut in two.
-            reopened = tuple(
-                one for one in query.upkeep.reopened if not within(reached, MarkedSpan(one.first, one.last))
-            )
-            changed.append(query._replace(upkeep=query.upkeep._replace(reopened=reopened)))
+            upkeep = query.upkeep._replace(reopened=_reopened_outside(reached, query.upkeep.reopened))
+            changed.append(query._replace(upkeep=upkeep, run_changes=query.run_changes.with_lost(reached)))
         return self._with(changed)
 
     def after_refill(self, change: RangesChanged) -> ContinuousQueries:
@@ -283,14 +281,12 @@ class ContinuousQueries:
         mended = [new for old, new in zip(self.incomplete, after.incomplete, strict=True) if new is not old]
         lost = [one.span for record in mended for one in record.ranges]
         spans = [span for one in change.refilled for span in within(lost, one.span)]
-        names = {query.name for query in self.readers_of(change.database)}
-        refilled = [
-            loss
-            for loss in self.losses
-            if loss.owner in names
-            and loss.cause is LossCause.POINTS_MISSING
-            and within(spans, MarkedSpan(loss.first, loss.last))
-        ]
+        readers = self.readers_of(change.database)
+        for query in readers:
+            reached = [query.affected_by(span, is_source=True) for span in spans]
+            after = after._with([query._replace(run_changes=query.run_changes.with_refilled(reached))])
+        names = {query.name for query in readers}
+        refilled = [loss for loss in self.losses if loss.owner in names and _lacks_points_in(spans, loss)]
         spans += [MarkedSpan(loss.first, loss.last) for loss in refilled]
         sources = [change.database + BELOW]
         expiries = [time for rule, time in self.expired if overlap(sources, [rule.removesuffix(BELOW) + BELOW])]
@@ -331,6 +327,7 @@ class ContinuousQueries:
         query = self.find(step.name)
         if query is None or query.step != (step.name, step.created, step.round):
             return self
+        step = _without_outdated(step, query.run_changes)
         backlog, upkeep, notes = query.backlog, query.upkeep, step.notes
         if notes is not None:
             backlog = backlog.with_changes(notes.gaps)
@@ -343,7 +340,7 @@ class ContinuousQueries:
         query = query._replace(
             backlog=backlog, error=step.error, upkeep=upkeep, deferred_from=step.deferred_from, waiting=step.waiting
         )
-        after = self._with([query])
+        after = self._with([query._replace(run_changes=NO_RUN_CHANGES)])
         return after if notes is None else after._with_losses(without_confirmed(notes.losses, self.losses))
 
     def _without_losses(self, name: str) -> ContinuousQueries:
@@ -372,11 +369,18 @@ class ContinuousQueries:
             intact_from = seen.cut + query.reach.longest_gap + 1
             left = [one._replace(first=max(one.first, intact_from)) for one in query.upkeep.reopened]
             reopened = tuple(one for one in left if one.first <= one.last)
+            if any(loss.owner == query.name for loss in step.losses):
+                # The expiry has stopped waiting for this query. Otherwise it spares the windows of a run.
+                expired = query.affected_by(MarkedSpan(ALL_TIMES.first, seen.cut), is_source=True)
+                query = query._replace(run_changes=query.run_changes.with_lost([expired]))
             changed.append(query._replace(upkeep=query.upkeep._replace(reopened=reopened)))
         others = [guard for guard in self.guarded if guard.database != step.expiry.database]
         guarded = others if step.ends_guard else sorted([*others, step.expiry])
         after = self._with(changed)._with_expired(step.expiry.allowed)._with_losses(step.losses)
         return replace(after, guarded=tuple(guarded))
+
+    def without_run_changes(self) -> ContinuousQueries:
+        return self._with(query._replace(run_changes=NO_RUN_CHANGES) for query in self.queries)
 
     def _with(self, queries: Iterable[ContinuousQuery]) -> ContinuousQueries:
         by_name = {query.name: query for query in (*self.queries, *queries)}
@@ -510,10 +514,48 @@ class ContinuousQueries:
     def with_incomplete_section(self, reader: PayloadReader) -> ContinuousQueries:
         return replace(self, incomplete=read_records(IncompleteRecord, reader))
 
+    def encode_run_changes(self) -> bytes:
+        """Encode each query's `run_changes` as a snapshot section (format 13).
+
+        It follows the section of format 4, and is empty if there is nothing to store.
+        """
+        changes = [query.run_changes for query in self.queries]
+        return each(changes, RunChanges.encode) if any(one != NO_RUN_CHANGES for one in changes) else b""
+
+    def with_run_changes(self, reader: PayloadReader) -> ContinuousQueries:
+        changes = reader.each(lambda: RunChanges.read(reader), 8)
+        if len(changes) != len(self.queries):
+            raise MalformedInput(f"the changes of {len(changes)} continuous queries, but there are {len(self.queries)}")
+        return self._with(query._replace(run_changes=one) for query, one in zip(self.queries, changes, strict=True))
+
 
 def latest_expiry(one: Mapping[str, int], other: Mapping[str, int]) -> dict[str, int]:
     """Merge two maps from device or pattern to the timestamp up to which points have expired, keeping the later one."""
     return {rule: max(expired_for(rule, one), expired_for(rule, other)) for rule in (*one, *other)}
+
+
+def _without_outdated(step: ContinuousQueryAdvanced, changes: RunChanges) -> ContinuousQueryAdvanced:
+    """Return the report of a run without the parts that the changes since the query's last step may have made untrue.
+
+    If a loss is left out, so is the progress. The same windows are then computed again, with the same late points and
+    deletes, and that run lists the loss if it is still true.
+    """
+    if step.notes is None:
+        return step
+    losses = tuple(loss for loss in step.notes.losses if not _lacks_points_in(changes.refilled, loss))
+    until = step.until if losses == step.notes.losses else ALL_TIMES.first
+    reopened = _reopened_outside(changes.lost, step.notes.reopened)
+    return step._replace(until=until, notes=step.notes._replace(losses=losses, reopened=reopened))
+
+
+def _lacks_points_in(spans: Sequence[MarkedSpan], loss: Loss) -> bool:
+    """Tell whether a loss has the cause `POINTS_MISSING`, and overlaps one of the spans."""
+    return loss.cause is LossCause.POINTS_MISSING and bool(within(spans, MarkedSpan(loss.first, loss.last)))
+
+
+def _reopened_outside(spans: Sequence[MarkedSpan], reopened: Iterable[Reopened]) -> tuple[Reopened, ...]:
+    # A reopened range has whole windows, and an entry knows no schedule. So none is cut in two.
+    return tuple(one for one in reopened if not within(spans, MarkedSpan(one.first, one.last)))
 
 
 def _joined_reopened(known: tuple[Reopened, ...], new: Sequence[Reopened]) -> tuple[Reopened, ...]:

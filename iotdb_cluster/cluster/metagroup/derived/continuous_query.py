@@ -3,6 +3,7 @@
 from itertools import pairwise
 from typing import NamedTuple
 
+from iotdb_cluster.cluster.metagroup.derived.run_changes import NO_RUN_CHANGES, RunChanges
 from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingResults
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.backlogs import encode_backlog, read_backlog
@@ -141,6 +142,8 @@ class ContinuousQuery(NamedTuple):
     """The time from which empty windows may still lack their results."""
     waiting: WaitingResults | None = None
     """The results that the limit on series has refused so far, if any."""
+    run_changes: RunChanges = NO_RUN_CHANGES
+    """What the query's next report may not know of. Each step clears it, and it is always empty before format 13."""
 
     @property
     def first_pending(self) -> int:
@@ -193,7 +196,7 @@ class ContinuousQuery(NamedTuple):
     def encode(self) -> bytes:
         """Encode the query in the layout of format 4, plus its time zone rules and its `reach` if it has them.
 
-        `upkeep`, `deferred_from` and `waiting` are left out, because they have snapshot sections of their own.
+        `upkeep` and the fields from `deferred_from` on are left out, because they have snapshot sections of their own.
         """
         head = text(self.name) + text(self.statement) + text(self.user) + blob(self.identity) + text(self.time_zone)
         rules = b"" if self.rules is None else i64(_WITH_RULES) + encode_rules(self.rules)

@@ -8,38 +8,10 @@ from iotdb_cluster.cluster.controllers.retention.continuous_queries import Conti
 from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
 from iotdb_cluster.server.requests.deleted_times import delete_times
 from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
-from iotdb_cluster.types.spans import MarkedSpan
-from tests.sim.cluster.lost_files import lose_files, report_refill
-from tests.sim.cluster.query_scene import FINE, FINE_MS, QueryScene
+from tests.sim.cluster.lost_files import LossScene, report_refill
+from tests.sim.cluster.query_scene import FINE, FINE_MS
 
 pytestmark = pytest.mark.slow
-
-
-class LossScene(QueryScene):
-    """Six windows have ten points each. The files with those from the middle of the third one on are lost."""
-
-    def __init__(self, query=FINE):
-        super().__init__()
-        self.windows = [self.start + number * FINE_MS for number in range(7)]
-        self.lost_times = range(self.windows[2] + 5_000, self.windows[6], 1_000)
-        self.write("d", range(self.start, self.lost_times[0], 1_000))
-        self.sql("FLUSH")
-        self.write("d", self.lost_times)
-        self.sql(query)
-        self.come_to_rest()
-        self.results_before = self.results()
-        self.lost = lose_files(self, "root.raw", MarkedSpan(self.lost_times[0], self.lost_times[-1]))
-        assert (self.lost_times[0], self.lost_times[-1], "") == self.lost
-
-    def results(self):
-        self.come_to_rest()
-        return self.points("root.fine.d")
-
-    def losses(self):
-        return [(loss.cause, loss.first, loss.last + 1) for loss in self.queries.losses]
-
-    def delete(self, first, end):
-        self.sql(f"DELETE FROM root.raw.d.s WHERE time >= {first} AND time < {end}")
 
 
 def test_a_late_point_replaces_no_result_and_is_listed_but_other_windows_follow_theirs():
