@@ -100,6 +100,7 @@ class Feature(Enum):
 
     RUN_INDEXES = FORMAT_13, "results of continuous queries that name the index at which their run began"
     RUN_CHANGES = FORMAT_13, "records of the points that were lost or restored during a run of a continuous query"
+    PARTIAL_REFILLS = FORMAT_13, "losses of continuous queries that a merge withdraws only in part"
 
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format

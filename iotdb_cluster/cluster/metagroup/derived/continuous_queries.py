@@ -268,12 +268,15 @@ class ContinuousQueries:
             changed.append(query._replace(upkeep=upkeep, run_changes=query.run_changes.with_lost(reached)))
         return self._with(changed)
 
-    def after_refill(self, change: RangesChanged) -> ContinuousQueries:
+    def after_refill(self, change: RangesChanged, *, keeps_unfilled: bool) -> ContinuousQueries:
         """Return the state after `restore --merge` has brought back the points of lost files.
 
         The queries compute the restored time ranges again. Their `POINTS_MISSING` loss records for these ranges are
         removed, and the new computation lists again those that are still true. A loss record stays if its points may
         have expired, because no computation could find that loss again.
+
+        With `keeps_unfilled`, so do the parts of a loss record in which no series has got the lost points back. If a
+        DELETE has caused the loss there, and has left its window without points, no computation finds it either.
         """
         after = self._with_mended(
             change.database, change.refilled, lambda record: record.is_lost_file and record.id not in change.also_lost
@@ -292,6 +295,10 @@ class ContinuousQueries:
         expiries = [time for rule, time in self.expired if overlap(sources, [rule.removesuffix(BELOW) + BELOW])]
         withdrawn = [loss for loss in refilled if all(loss.first > time for time in expiries)]
         after = replace(after, losses=tuple(loss for loss in self.losses if loss not in withdrawn))
+        if keeps_unfilled:
+            unfilled = [span for record in mended for span in record.unmended_spans()]
+            parts = [(loss, span) for loss in withdrawn for span in within(unfilled, MarkedSpan(loss.first, loss.last))]
+            after = after._with_losses([loss._replace(first=span.first, last=span.last) for loss, span in parts])
         return after.after_changes(PointsChanged(change.database, tuple(spans)), notes_late=True)
 
     def _with_mended(

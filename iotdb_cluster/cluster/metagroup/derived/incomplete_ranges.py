@@ -91,6 +91,10 @@ class IncompleteRecord:
         spans = [one.span for one in self.ranges if one.parsed.matches(series)]
         return subtracted(spans, [one.span for one in self.mended if one.parsed.matches(series)]) if spans else []
 
+    def unmended_spans(self) -> list[MarkedSpan]:
+        """Return the time ranges in which all series of this record still lack points."""
+        return subtracted([one.span for one in self.ranges], [one.span for one in self.mended])
+
     def near(self, times: MarkedSpan) -> IncompleteRecord:
         """Return a copy of the record with only the ranges that overlap `times`."""
         return replace(self, ranges=tuple(one for one in self.ranges if within([one.span], times)))

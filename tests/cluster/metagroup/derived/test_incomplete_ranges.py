@@ -66,7 +66,8 @@ def test_a_dropped_series_is_no_change_of_its_points():
     ids=["lost file", "file that the backup lacks, too", "points that had expired in a backup"],
 )
 def test_a_merge_refills_only_a_lost_file_that_its_backup_does_not_know(record, also_lost, left):
-    assert left == incomplete_times(knowing(record).after_refill(replace(REFILL, also_lost=also_lost)))
+    refill = replace(REFILL, also_lost=also_lost)
+    assert left == incomplete_times(knowing(record).after_refill(refill, keeps_unfilled=True))
 
 
 def test_a_new_record_freezes_the_reopened_results_within_it():
@@ -84,7 +85,7 @@ def test_the_merge_of_an_incomplete_backup_undoes_a_delete_that_had_mended_its_r
 
 
 def test_the_merge_of_an_incomplete_backup_undoes_a_refill_only_if_its_points_were_deleted():
-    refilled = knowing(LOST).after_refill(REFILL)
+    refilled = knowing(LOST).after_refill(REFILL, keeps_unfilled=True)
     assert refilled == refilled.with_merged(LOST)
     assert [RANGE.span] == incomplete_times(after_delete(refilled).with_merged(LOST))
 

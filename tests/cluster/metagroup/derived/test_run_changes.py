@@ -66,8 +66,8 @@ class RunStory(Story):
         loss = Loss("c", LossCause.EXPIRED_UNREAD, DATABASE, 0, RANGE.last)
         self.take(ExpiryAllowed(guard, self.state.expiry_basis(DATABASE), (seen,), (loss,)))
 
-    def refill(self):
-        self.take(IncompleteRangesChanged(RangesChanged(DATABASE, refilled=(RANGE,))))
+    def refill(self, times=RANGE):
+        self.take(IncompleteRangesChanged(RangesChanged(DATABASE, refilled=(times,))))
 
 
 def after_refill(format_number=FORMAT_13):
@@ -108,3 +108,14 @@ def test_in_format_12_a_report_counts_in_full_as_it_does_on_the_nodes_of_that_re
     assert b"run changes" not in encode_state(story.state)
     story.report(losses=(MISSING,))
     assert ((MISSING,), 100) == (story.state.continuous_queries.losses, story.query.backlog.taken[0].first)
+
+
+@pytest.mark.parametrize(
+    ("format_number", "left"), [(FORMAT_12, ()), (FORMAT_13, (MISSING._replace(first=25, last=29),))]
+)
+def test_from_format_13_on_a_refill_keeps_a_listed_loss_where_points_are_still_missing(format_number, left):
+    story = RunStory(format_number)
+    story.lose_file()
+    story.report(losses=(MISSING,))
+    story.refill(replace(RANGE, last=24))
+    assert left == story.state.continuous_queries.losses

@@ -8,6 +8,7 @@ from iotdb_cluster.cluster.controllers.retention.continuous_queries import Conti
 from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
 from iotdb_cluster.server.requests.deleted_times import delete_times
 from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
+from iotdb_cluster.types.spans import MarkedSpan
 from tests.sim.cluster.lost_files import LossScene, report_refill
 from tests.sim.cluster.query_scene import FINE, FINE_MS
 
@@ -77,6 +78,18 @@ def test_after_a_refill_the_late_point_counts_and_its_loss_is_withdrawn():
     scene.write("d", scene.lost_times)
     report_refill(scene, "root.raw", scene.lost)
     assert (scene.sums("d", FINE_MS), []) == (scene.results(), scene.losses())
+
+
+def test_a_refill_of_one_window_leaves_the_loss_of_a_delete_in_the_next_one():
+    scene = LossScene()
+    refilled, incomplete = scene.windows[3:5]
+    scene.delete(incomplete - 1, incomplete + 1)
+    scene.come_to_rest()
+    assert [(LossCause.POINTS_MISSING, refilled, scene.windows[5])] == scene.losses()
+    scene.write("d", range(refilled, incomplete, 1_000))
+    report_refill(scene, "root.raw", MarkedSpan(refilled, incomplete - 1))
+    assert scene.results_before == scene.results()
+    assert [(LossCause.POINTS_MISSING, incomplete + 1, scene.windows[5])] == scene.losses()
 
 
 def test_a_refill_leaves_the_loss_of_a_late_point_that_has_expired_meanwhile():
