@@ -6,11 +6,10 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.block_rows import devices_of_rows
-from iotdb_cluster.storage.columns.blocks import ENDS, Positions, block_of, rows_of
+from iotdb_cluster.storage.columns.block_rows import chosen_cells
+from iotdb_cluster.storage.columns.blocks import Positions, block_of, rows_of
 from iotdb_cluster.storage.columns.cell_lists import CellArrays
 from iotdb_cluster.storage.columns.frames import Column, Mask
-from iotdb_cluster.storage.columns.values import TIME
 from iotdb_cluster.types.block import Block, CellList
 from iotdb_cluster.types.plans import CreateSeriesPlan
 
@@ -71,11 +70,6 @@ def _of_sparse_block(block: Block, cells: CellArrays, plans: Sequence[CreateSeri
     gone = [place * width + numbers[name] for name, places in _places_by_name(block, plans) for place in places]
     is_gone = np.isin(cells.device_of(block.row_ends) * width + cells.name_of, gone)
     changed = np.unique(cells.rows[is_gone])
-    counts = np.bincount(cells.rows[~is_gone], minlength=block.rows)
-    kept = np.flatnonzero(counts)
-    if not len(kept):
-        return Remainder(None, kept, changed)
-    devices, ends = devices_of_rows(block, kept)
-    times = np.frombuffer(block.times, TIME)[kept].tobytes()
-    left = cells.chosen(np.flatnonzero(~is_gone), counts[kept]).packed()
-    return Remainder(Block(devices, ends.astype(ENDS).tobytes(), times, left, block.rules), kept, changed)
+    if is_gone.all():
+        return Remainder(None, changed[:0], changed)
+    return Remainder(*chosen_cells(block, cells, ~is_gone), changed)

@@ -21,7 +21,7 @@ from iotdb_cluster.storage.columns.blocks import (
 )
 from iotdb_cluster.storage.columns.buffer_parts import joined_parts
 from iotdb_cluster.storage.columns.cell_lists import CellArrays
-from iotdb_cluster.storage.columns.frames import ranges
+from iotdb_cluster.storage.columns.frames import Mask, ranges
 from iotdb_cluster.types.block import Block, BlockColumn, CellList, NumberColumns, Packed
 from iotdb_cluster.types.schema import WIDTH_BYTES
 
@@ -34,6 +34,16 @@ Selection = tuple[Block, Positions]
 def chosen_rows(block: Block, rows: Positions) -> Block:
     """Select rows of a block by their ascending positions."""
     return _source_of((block,)).block(*devices_of_rows(block, rows), rows)
+
+
+def chosen_cells(block: Block, cells: CellArrays, is_chosen: Mask) -> Selection:
+    """Select at least one value of a sparse block, whose values are `cells`. Rows without such a value are left out."""
+    counts = np.bincount(cells.rows[is_chosen], minlength=block.rows)
+    rows = np.flatnonzero(counts)
+    devices, ends = devices_of_rows(block, rows)
+    times = np.frombuffer(block.times, np.int64)[rows]
+    chosen = cells.chosen(np.flatnonzero(is_chosen), counts[rows])
+    return Block(devices, ends.tobytes(), times.tobytes(), chosen.packed(), block.rules), rows
 
 
 def row_ranges(block: Block, ends: Sequence[int]) -> Iterator[Selection]:

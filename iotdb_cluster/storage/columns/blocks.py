@@ -335,10 +335,14 @@ class MergedOrder:
     @cached_property
     def keys(self) -> tuple[ColumnKey, ...]:
         """The measurement and type of each column that any of the merged inputs has, sorted."""
+        return tuple(sorted(self._key_set))
+
+    @cached_property
+    def _key_set(self) -> set[ColumnKey]:
         parts = self._parts if self._numbers is None else self._parts[:1]
         sparse = [part.columns for part in parts if isinstance(part.columns, SparseColumns)]
         tables = [part.columns for part in parts if not isinstance(part.columns, SparseColumns)]
-        return tuple(sorted(keys_of(sparse).union(*tables)))
+        return keys_of(sparse).union(*tables)
 
     @cached_property
     def is_sparse(self) -> bool:
@@ -346,7 +350,7 @@ class MergedOrder:
 
         The points are counted only if the result would be sparse with one point per row.
         """
-        shape = len(self), len(self.keys)
+        shape = len(self), len(self._key_set)
         return is_sparse(len(self), *shape) and is_sparse(sum([part.points for part in self._parts]), *shape)
 
     @cached_property

@@ -74,10 +74,21 @@ def test_long_strings_count_by_their_bytes(block_of):
     assert cells_of([whole]) == cells_of(pieces)
 
 
-def test_a_sparse_block_with_many_names_is_written_as_a_step():
-    rows = [("root.sg.d", row, {(f"s{row}", DataType.DOUBLE): 1.0}) for row in range(20)]
-    assert steps.is_one_step([placed(sparse_block("root.sg", rows[:5]))])
-    assert not steps.is_one_step([placed(sparse_block("root.sg", rows))])
+def test_a_sparse_block_with_many_names_is_divided_between_its_rows():
+    rows = [("root.sg.d", row, {(f"{name}{row}", DataType.DOUBLE): 1.0 for name in "ab"}) for row in range(30)]
+    whole = placed(sparse_block("root.sg", rows))
+    assert steps.is_one_step([placed(sparse_block("root.sg", rows[:1]))])
+    assert not steps.is_one_step([whole])
+    pieces = [piece for step in steps.steps_of([whole]) for piece in step]
+    assert list(range(30)) == [row for piece in pieces for row in piece.rows]
+    assert max(len(piece.block.columns.names) for piece in pieces) <= steps.most_columns() + 1
+
+
+def test_a_sparse_row_with_too_many_values_is_divided_by_its_names():
+    whole = placed(sparse_block("root.sg", [("root.sg.d", 1, {(f"s{at}", DataType.DOUBLE): 1.0 for at in range(10)})]))
+    pieces = [piece for step in steps.steps_of([whole]) for piece in step]
+    assert [3, 3, 3, 1] == [len(piece.block.columns.names) for piece in pieces]
+    assert cells_of([whole]) == cells_of(pieces)
 
 
 def written_with(*errors):

@@ -12,16 +12,15 @@ from dataclasses import replace
 import numpy as np
 
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock
-from iotdb_cluster.storage.columns.block_rows import chosen_rows, row_ranges, rows_with_values
+from iotdb_cluster.storage.columns.block_rows import chosen_cells, chosen_rows, row_ranges, rows_with_values
 from iotdb_cluster.storage.columns.blocks import ENDS
+from iotdb_cluster.storage.columns.cell_lists import CellArrays
 from iotdb_cluster.types.block import Block, CellList, NumberColumns, Packed
 from iotdb_cluster.types.schema import WIDTH_BYTES
 
 STEP_COST = 400_000
 _DEVICE_COST = 20
 _COLUMN_COST = 32
-_NAME_COST = 8
-"""The cost of a measurement in a sparse block. Such a block is only divided by rows."""
 _BLOCK_COST = 400
 _BYTES_PER_COST = 16
 
@@ -31,14 +30,14 @@ def is_one_step(blocks: Sequence[PlacedBlock]) -> bool:
 
 
 def most_columns() -> int:
-    """Return the number of columns that a table may have in one step."""
+    """Return the number of columns that a block may have in one step."""
     return max(1, STEP_COST // _COLUMN_COST)
 
 
 def steps_of(blocks: Sequence[PlacedBlock]) -> Iterator[list[PlacedBlock]]:
     """Yield the blocks of each step. The values of a series keep their order.
 
-    A row is in one step, unless its table has more columns than a step may have.
+    A row is in one step, unless it or its table has more columns than a step may have.
     """
     step: list[PlacedBlock] = []
     step_cost = 0
@@ -59,7 +58,9 @@ def _cost_of(block: Block) -> int:
     if type(columns) is NumberColumns:
         return cost + _COLUMN_COST * len(columns.heads)
     if isinstance(columns, CellList):
-        return cost + _NAME_COST * len(columns.names) + len(columns.kind_of) + len(columns.texts) // _BYTES_PER_COST
+        # A name is expensive only while its series is new. Later pieces may repeat all names, and still are one step.
+        name_cost = _COLUMN_COST * min(len(columns.names), most_columns() + 1)
+        return max(name_cost, cost + len(columns.kind_of) + len(columns.texts) // _BYTES_PER_COST)
     return cost + _COLUMN_COST * len(columns) + _cost_of_table_strings(block)
 
 
@@ -78,7 +79,10 @@ def _cost_of_table_strings(block: Block) -> int:
 def _by_columns(given: PlacedBlock) -> Iterator[PlacedBlock]:
     """Divide a very wide table into tables with fewer columns. Each has the rows with a value in its columns."""
     columns, most = given.block.columns, most_columns()
-    if isinstance(columns, CellList) or len(columns) <= most:
+    if isinstance(columns, CellList):
+        yield from _by_names(given, CellArrays.of(columns))
+        return
+    if len(columns) <= most:
         yield given
         return
     for low in range(0, len(columns), most):
@@ -90,12 +94,25 @@ def _by_columns(given: PlacedBlock) -> Iterator[PlacedBlock]:
             yield PlacedBlock(chosen_rows(block, rows), given.rows[rows])
 
 
+def _by_names(given: PlacedBlock, cells: CellArrays) -> Iterator[PlacedBlock]:
+    """Divide a sparse block by its measurements, but only if a single row has too many for a step."""
+    if cells.counts.max() <= most_columns():
+        yield given
+        return
+    share_of = cells.name_of // most_columns()
+    for share in np.flatnonzero(np.bincount(share_of)):
+        block, rows = chosen_cells(given.block, cells, share_of == share)
+        yield PlacedBlock(block, given.rows[rows])
+
+
 def _by_rows(given: PlacedBlock) -> Iterator[PlacedBlock]:
-    """Divide a block wherever its devices, or its strings or sparse values, have filled another step."""
+    """Divide a block wherever its devices, its strings, or its sparse values or their names have filled another step."""
     block, most_devices = given.block, max(1, STEP_COST // _DEVICE_COST)
     ends = {block.rows, *np.frombuffer(block.row_ends, ENDS)[most_devices - 1 :: most_devices].tolist()}
     if isinstance(block.columns, CellList):
-        full = np.arange(STEP_COST, len(block.columns.kind_of), STEP_COST)
+        value_count = len(block.columns.kind_of)
+        most_values = min(STEP_COST, max(1, value_count * most_columns() // len(block.columns.names)))
+        full = np.arange(most_values, value_count, most_values)
         ends.update((np.frombuffer(block.columns.ends, ENDS).searchsorted(full) + 1).tolist())
         string_cost = len(block.columns.texts) // _BYTES_PER_COST
     else:
