@@ -260,6 +260,14 @@ def test_calls_that_clients_send_before_their_first_write(http: Http, database: 
     assert [1] == http.get("/settings", headers={}).json["config"]["line.proto.support.versions"]
 
 
+def test_creating_a_database_looks_only_for_its_own_path(http: Http, session: Session, new_name: Any) -> None:
+    """A list of all databases for each statement would take quadratic time, and has names from deeper levels."""
+    name = new_name()
+    session.set_storage_group(path_of(new_name(), name))
+    assert {"results": [{"statement_id": 0}]} == http.post("/query", q=f"CREATE DATABASE {name}").json
+    assert 1 == len(list(session.query(f"SHOW DATABASES {path_of(name)}")))
+
+
 FORM = {**ROOT, "Content-Type": "application/x-www-form-urlencoded"}
 
 

@@ -72,7 +72,7 @@ class InfluxQL:
         Only a new database gets the duration as its TTL, so running a setup script again deletes nothing.
         """
         ttl_ms = _duration_ms(duration)
-        is_new = database not in self._names()
+        is_new = database not in self._names(sql_path(database))
         if is_new:
             self._session.set_storage_group(path_of(database))
             if ttl_ms:
@@ -120,8 +120,8 @@ class InfluxQL:
             if found[name] and measurement in ("", name)
         ]
 
-    def _names(self) -> list[str]:
-        return sorted(last_name(str(row[-1])) for row in self._session.query("SHOW STORAGE GROUP"))
+    def _names(self, pattern: str = "") -> list[str]:
+        return sorted(last_name(str(row[-1])) for row in self._session.query(f"SHOW STORAGE GROUP {pattern}"))
 
     def _policies(self, database: str, names: list[str]) -> dict[str, str]:
         """Return the name of the database that holds each retention policy of `database`.
