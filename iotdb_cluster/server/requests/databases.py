@@ -28,7 +28,7 @@ from iotdb_cluster.types.incarnations import OLD_INCARNATION
 from iotdb_cluster.types.plans import SetStorageGroupPlan
 from iotdb_cluster.types.precision import LEAST_TIME
 
-_KEYS_OF_ENTRY = 1_000
+_KEYS_OF_ENTRY = 500
 
 
 class Databases:
@@ -248,11 +248,16 @@ class Databases:
         await self._change_tag_keys((TagKeyChanges.of(freed=some) for some in _in_entries(entries)), deadline)
 
     async def _change_tag_keys(self, steps: Iterable[TagKeyChanges], deadline: Deadline) -> None:
-        """Propose one entry after the other, because a node applies all entries of a call without a pause."""
+        """Propose one entry after the other, because a node applies all entries of a call without a pause.
+
+        A full entry is a step of a large write, so those of several requests do not add up either.
+        """
         for number, step in enumerate(steps):
             if number:
                 self._group_client.note_progress()
-            await self._to_meta_group([plan_of(step.payload())], deadline)
+            is_full = len(step.claimed) + len(step.freed) == _KEYS_OF_ENTRY
+            with self._context.admission.writing(self._group_client.note_progress, is_step=is_full):
+                await self._to_meta_group([plan_of(step.payload())], deadline)
 
 
 def _spread_plan(step: Spread) -> bytes:

@@ -65,6 +65,23 @@ def test_many_tag_keys_are_proposed_entry_by_entry(client, new_name, steps, monk
     assert (5, [1, "progress", 1, "progress", 1]) == (len(answer.found), steps)
 
 
+@pytest.mark.parametrize(("count", "expected"), [(1, [False]), (2, [True]), (3, [True, False])])
+def test_only_a_full_entry_of_tag_keys_needs_the_permit_for_writing(
+    node, client, new_name, monkeypatch, count, expected
+):
+    monkeypatch.setattr(databases, "_KEYS_OF_ENTRY", 2)
+    database, has_permit, leader = new_name(), [], GroupClient.leader
+
+    def noting(*arguments, **options):
+        if node.admission.ticket is not None:
+            has_permit.append(not node.admission.writing_permit.has_room(""))
+        return leader(*arguments, **options)
+
+    monkeypatch.setattr(GroupClient, "leader", noting)
+    internal(client).claim_tag_keys(database, [(f"{database}.m{at}", ["k"]) for at in range(count)], 0)
+    assert expected == has_permit
+
+
 def test_only_a_large_write_needs_the_permit_for_planning(node, client, new_name, monkeypatch):
     device, has_permit, prepare = f"{new_name()}.d", [], Planner.prepare
 
