@@ -20,8 +20,10 @@ from iotdb_cluster.types.identity import Slot
 from iotdb_cluster.types.incarnations import Named
 from iotdb_cluster.types.plans import CreateSeriesPlan, SetStorageGroupPlan
 
-STEP_WORK = 4 << 20
-"""The work of one step, in the unit of `SeriesBudget.work`. A device with 10,000 series needs only one."""
+STEP_WORK = 2 << 20
+"""The work of one step, in the unit of `SeriesBudget.work`."""
+_UNDIVIDED_STEPS = 2
+"""The number of steps that new series may be worth and still be proposed with their rows, as 10,000 of a device are."""
 
 
 class CreationSteps:
@@ -42,7 +44,7 @@ class CreationSteps:
     @classmethod
     def of(cls, prepared: Prepared) -> CreationSteps | None:
         """Return the steps of a batch, or None if its series are few enough to be proposed with it."""
-        if prepared.budget is None or sum(prepared.budget.work.values()) <= STEP_WORK:
+        if prepared.budget is None or sum(prepared.budget.work.values()) <= _UNDIVIDED_STEPS * STEP_WORK:
             return None
         return cls(prepared, prepared.budget.work)
 

@@ -60,16 +60,22 @@ def test_the_steps_have_every_value_once_and_in_the_order_of_its_series(block_of
     assert max(steps._cost_of(piece.block) for piece in pieces) <= 3 * steps.STEP_COST + 2
 
 
-def test_numbers_of_one_device_are_one_step_however_many_they_are():
+def test_numbers_of_one_device_stay_whole_however_many_they_are():
     rows = [("root.sg.d", row, {("a", DataType.INT32): 1, ("b", DataType.DOUBLE): 1.0}) for row in range(1_000)]
-    assert steps.is_one_step([placed(block("root.sg", rows))])
+    assert steps.stays_whole([placed(block("root.sg", rows))])
+
+
+@pytest.mark.parametrize(("count", "is_whole"), [(140, True), (150, False)])
+def test_a_write_is_only_divided_if_it_needs_more_than_two_steps(count, is_whole):
+    whole = placed(block("root.sg", [("root.sg.d", row, {("s", DataType.TEXT): b""}) for row in range(count)]))
+    assert is_whole == steps.stays_whole([whole])
 
 
 @pytest.mark.parametrize("block_of", [block, sparse_block])
 def test_long_strings_count_by_their_bytes(block_of):
     whole = placed(block_of("root.sg", [("root.sg.d", row, {("s", DataType.TEXT): b"x" * 700}) for row in range(10)]))
     pieces = [piece for step in steps.steps_of([whole]) for piece in step]
-    assert not steps.is_one_step([whole])
+    assert not steps.stays_whole([whole])
     assert [2] * 5 == [piece.block.rows for piece in pieces]
     assert cells_of([whole]) == cells_of(pieces)
 
@@ -77,8 +83,8 @@ def test_long_strings_count_by_their_bytes(block_of):
 def test_a_sparse_block_with_many_names_is_divided_between_its_rows():
     rows = [("root.sg.d", row, {(f"{name}{row}", DataType.DOUBLE): 1.0 for name in "ab"}) for row in range(30)]
     whole = placed(sparse_block("root.sg", rows))
-    assert steps.is_one_step([placed(sparse_block("root.sg", rows[:1]))])
-    assert not steps.is_one_step([whole])
+    assert steps.stays_whole([placed(sparse_block("root.sg", rows[:1]))])
+    assert not steps.stays_whole([whole])
     pieces = [piece for step in steps.steps_of([whole]) for piece in step]
     assert list(range(30)) == [row for piece in pieces for row in piece.rows]
     assert max(len(piece.block.columns.names) for piece in pieces) <= steps.most_columns() + 1

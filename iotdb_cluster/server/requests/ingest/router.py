@@ -41,7 +41,7 @@ from iotdb_cluster.server.requests.ingest.parts import (
     single_part,
 )
 from iotdb_cluster.server.requests.ingest.prepared_writes import PreparedRow
-from iotdb_cluster.server.requests.ingest.steps import is_one_step, steps_of
+from iotdb_cluster.server.requests.ingest.steps import stays_whole, steps_of
 from iotdb_cluster.server.requests.ingest.ttl_refusals import with_ttl
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import are_inside, database_runs
@@ -171,7 +171,7 @@ class Router:
         the settings allow it. A large request is written in steps.
         """
         refused = {row: error for error, positions in rows.refusals for row in positions}
-        if is_one_step(rows.blocks):
+        if stays_whole(rows.blocks):
             with self._context.admission.writing(self._group_client.note_progress, is_step=False):
                 return refused | await self._insert_step(rows.blocks, rows, deadline)
         failure: RequestError | None = None

@@ -18,15 +18,22 @@ from iotdb_cluster.storage.columns.cell_lists import CellArrays
 from iotdb_cluster.types.block import Block, CellList, NumberColumns, Packed
 from iotdb_cluster.types.schema import WIDTH_BYTES
 
-STEP_COST = 400_000
+STEP_COST = 200_000
+UNDIVIDED_STEPS = 2
+"""The number of steps that a write may be worth and still be sent whole.
+
+Dividing has a cost that ordinary batches should not pay. A larger write starts flushes, which then take half of the
+interpreter's time from its steps.
+"""
 _DEVICE_COST = 20
 _COLUMN_COST = 32
 _BLOCK_COST = 400
 _BYTES_PER_COST = 16
 
 
-def is_one_step(blocks: Sequence[PlacedBlock]) -> bool:
-    return sum([_cost_of(each.block) for each in blocks]) <= STEP_COST
+def stays_whole(blocks: Sequence[PlacedBlock]) -> bool:
+    """Tell whether a write is small enough to be sent without steps."""
+    return sum([_cost_of(each.block) for each in blocks]) <= UNDIVIDED_STEPS * STEP_COST
 
 
 def most_columns() -> int:
@@ -58,8 +65,8 @@ def _cost_of(block: Block) -> int:
     if type(columns) is NumberColumns:
         return cost + _COLUMN_COST * len(columns.heads)
     if isinstance(columns, CellList):
-        # A name is expensive only while its series is new. Later pieces may repeat all names, and still are one step.
-        name_cost = _COLUMN_COST * min(len(columns.names), most_columns() + 1)
+        # A name is expensive only while its series is new. Later pieces may repeat all names, however small they are.
+        name_cost = _COLUMN_COST * min(len(columns.names), UNDIVIDED_STEPS * most_columns() + 1)
         return max(name_cost, cost + len(columns.kind_of) + len(columns.texts) // _BYTES_PER_COST)
     return cost + _COLUMN_COST * len(columns) + _cost_of_table_strings(block)
 

@@ -4,7 +4,7 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import NO_EFFECT_CODES, OutcomeUnknown, RequestError, RowsNotWritten
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks
-from iotdb_cluster.server.requests.ingest.steps import STEP_COST, cost_of_strings, most_columns
+from iotdb_cluster.server.requests.ingest.steps import STEP_COST, UNDIVIDED_STEPS, cost_of_strings, most_columns
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.storage.columns.block_rows import row_ranges
 from iotdb_cluster.storage.columns.tablets import block_of_tablet, first_row_of
@@ -17,10 +17,10 @@ _IN_PART = "this large request may be written in part: "
 async def write_tablet(writes: Writes, device: str, plan: TabletPlan, deadline: Deadline) -> None:
     """Write a tablet that has rows. Raises `RowsNotWritten` if only some were refused.
 
-    If it is too large for one step, only its first row travels as a tablet. That checks the types and creates the
+    If it is too large to be sent whole, only its first row travels as a tablet. That checks the types and creates the
     series, so the other rows can follow in steps, as the rows of any request do.
     """
-    if _is_one_step(plan):
+    if _stays_whole(plan):
         await writes.insert_tablet(device, encode_plan(plan), deadline, is_step=False)
         return
     block = block_of_tablet(plan)
@@ -36,13 +36,17 @@ async def write_tablet(writes: Writes, device: str, plan: TabletPlan, deadline: 
         raise RowsNotWritten(list(refused.items()))
 
 
-def _is_one_step(plan: TabletPlan) -> bool:
-    if len(plan.columns) > most_columns():
+def _is_too_wide(plan: TabletPlan) -> bool:
+    return len(plan.columns) > UNDIVIDED_STEPS * most_columns()
+
+
+def _stays_whole(plan: TabletPlan) -> bool:
+    if _is_too_wide(plan):
         return False
     if DataType.TEXT not in plan.data_types:
         return True
     strings = [column for column, kind in zip(plan.columns, plan.data_types, strict=True) if kind is DataType.TEXT]
-    return cost_of_strings(plan.rows, strings) <= STEP_COST
+    return cost_of_strings(plan.rows, strings) <= UNDIVIDED_STEPS * STEP_COST
 
 
 async def _write_first_row(
@@ -50,7 +54,8 @@ async def _write_first_row(
 ) -> dict[RequestError, list[int]]:
     """Write the first row of a tablet, in several steps if it is very wide. Return its error if only it was refused."""
     refused: dict[RequestError, list[int]] = {}
-    for number, piece in enumerate(first_row_of(plan, most_columns())):
+    width = most_columns() if _is_too_wide(plan) else len(plan.columns)
+    for number, piece in enumerate(first_row_of(plan, width)):
         try:
             await writes.insert_tablet(device, encode_plan(piece), deadline, is_step=True)
         except RowsNotWritten as first:
