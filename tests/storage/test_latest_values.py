@@ -184,3 +184,17 @@ def test_finding_free_times_for_a_fleet_takes_time_in_proportion_to_its_devices(
         return calls[-1]
 
     assert third_request(1_000) < 11 * third_request(100)
+
+
+def test_a_full_memory_visits_no_device_while_it_forgets(monkeypatch):
+    """All writers of a gateway wait meanwhile."""
+    memory, marked, mark = LatestValues(LIMIT), [], LatestValues._mark
+    monkeypatch.setattr(LatestValues, "_mark", lambda self, write: marked.append(write) or mark(self, write))
+    for step in range(20):
+        memory.horizon("any")
+        write = batch_of([(f"d{step}_{number}", step, {"v": 1}) for number in range(100)])
+        marked.clear()
+        memory.remember(write)
+        assert not marked
+    assert (False, True) == (is_known(memory, "d0_0", 0), is_known(memory, "d19_0", 19))
+    assert 19 == memory.horizon("d19_0")

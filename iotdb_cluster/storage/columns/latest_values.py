@@ -121,15 +121,16 @@ class LatestValues:
 
     def _shrink(self) -> None:
         """Measure the memory again, and forget the oldest writes until at most half of it is used."""
-        least_number = 0
+        least_number, horizon_count = 0, len(self._horizons)
         while True:
             self._batches.drop_superseded(least_number)
             writes = [*self._rows.measured(), *self._batches.all]
             self._horizons, self._unmarked, self.newest = {}, {}, LEAST_TIME
             for write in (*writes, *self._pending):
                 self._announce(write)
-            self._mark_all()
-            if self._size_bytes <= self._max_bytes // 2 or not writes:
+            # The horizons of batches return when somebody asks for one. Counting them now would visit every device.
+            returning = min(horizon_count, sum([len(batch.times) for batch in self._batches.all]))
+            if self._size_bytes + _DEVICE_BYTES * returning <= self._max_bytes // 2 or not writes:
                 return
             least_number = sorted(map(_NUMBER_OF, writes))[len(writes) // 2] + 1
             self._rows.forget_before(least_number)
