@@ -15,6 +15,7 @@ from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.protocol.rpc import connection
 from iotdb_cluster.server.requests import databases, regions
 from iotdb_cluster.server.requests.ingest import steps as ingest_steps
+from iotdb_cluster.server.requests.statements.delete_targets import DeleteTargets
 from iotdb_cluster.server.services.current import writes as current_writes
 from iotdb_cluster.server.services.v2020 import tablets
 from iotdb_cluster.system import admission
@@ -97,16 +98,19 @@ def test_only_a_large_write_needs_the_permit_for_planning(node, client, new_name
     assert [False, True] == has_permit
 
 
-def test_only_a_deletion_that_walks_the_schema_needs_the_permit_for_planning(node, client, new_name, monkeypatch):
-    device, has_permit, propose = f"{new_name()}.d", [], DataGroupMember._propose_prepared
+@pytest.mark.parametrize(("owner", "stage"), [(DeleteTargets, "_listed"), (DataGroupMember, "_propose_prepared")])
+def test_only_a_deletion_that_walks_the_schema_needs_the_permit_for_planning(
+    node, client, new_name, monkeypatch, owner, stage
+):
+    device, has_permit, original = f"{new_name()}.d", [], getattr(owner, stage)
 
     def noting(*arguments):
         if node.admission.ticket is not None:
             has_permit.append(not node.admission.planning_permit.has_room(""))
-        return propose(*arguments)
+        return original(*arguments)
 
     client.insert_row(device, T, ["a", "s1", "t"], [1.5] * 3)
-    monkeypatch.setattr(DataGroupMember, "_propose_prepared", noting)
+    monkeypatch.setattr(owner, stage, noting)
     for name in ("a", "s*"):
         client.execute(f"DELETE TIMESERIES {device}.{name}")
     assert [False, True] == has_permit

@@ -7,6 +7,7 @@ have filled the memory.
 """
 
 from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
 
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.server.requests.writes import Target
@@ -21,6 +22,7 @@ class DeleteTargets:
 
     def __init__(self, update: UpdateContext) -> None:
         self._cluster = update.node.cluster
+        self._admission = update.node.context.admission
         self._finder = update.finder
         self._rules = update.session.rules
         self.series: set[str] = set()
@@ -37,7 +39,9 @@ class DeleteTargets:
         parsed = Pattern.of_statement(pattern, matches_below=self._rules.matches_below)
         subtree = await self._subtree(parsed)
         if subtree is None:
-            return await self._listed(parsed)
+            # A long listing would take the interpreter lock from the turn that applies another such deletion.
+            with self._admission.planning() if parsed.has_newer_wildcard else nullcontext():
+                return await self._listed(parsed)
         return [subtree] if await self._finds(subtree, matches_below=True) else []
 
     def to_send(self, targets: Mapping[str, Sequence[str]]) -> list[Target]:
