@@ -113,7 +113,7 @@ def _by_names(given: PlacedBlock, cells: CellArrays) -> Iterator[PlacedBlock]:
 
 
 def _by_rows(given: PlacedBlock) -> Iterator[PlacedBlock]:
-    """Divide a block wherever its devices, its strings, or its sparse values or their names have filled another step."""
+    """Divide a block wherever its devices, its strings, its sparse values or their names have filled another step."""
     block, most_devices = given.block, max(1, STEP_COST // _DEVICE_COST)
     ends = {block.rows, *np.frombuffer(block.row_ends, ENDS)[most_devices - 1 :: most_devices].tolist()}
     if isinstance(block.columns, CellList):
