@@ -54,7 +54,7 @@ _UNKNOWN_ROUNDS_MAX = 3
 That happens if the group does not know their database, as after a DROP, or demands that their block be split.
 """
 
-_PARTS_AT_ONCE = 250
+_PARTS_AT_ONCE = 125
 """The most parts that a data group gets in one call. It applies them without a pause."""
 
 _REPEATED = (SlotMoving, StorageGroupUnknown)
