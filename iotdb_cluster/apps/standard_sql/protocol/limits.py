@@ -35,6 +35,8 @@ MEMORY_EXIT_FACTOR = 1.25
 
 A query does not notice a stop request while it computes a single value.
 """
+SHORTAGE_GROWTH_MB = 64
+"""How much the process may still grow after it has stopped its queries for the machine's sake, before it exits."""
 MEMORY_LENT_SHARE = 0.9
 """The fraction of the process's memory limit beyond which no query may borrow memory."""
 IDLE_PROCESS_MB = 128
@@ -86,6 +88,8 @@ class Watchdog:
         self._changed = threading.Condition()
         self._watched: set[QueryGuard] = set()
         self._over_limit_since_s = inf
+        self._stopped_at_mb = inf
+        """What the queries held when they were stopped because the machine is short of memory."""
         self._is_closed = False
 
     def run(self) -> None:
@@ -112,6 +116,8 @@ class Watchdog:
         finally:
             with self._changed:
                 self._watched.remove(guard)
+                if not self._watched:
+                    self._stopped_at_mb = inf
 
     def check(self, now_s: float) -> None:
         """Check all limits once, and never raise.
@@ -166,16 +172,23 @@ class Watchdog:
     def _check_machine(self, guards: Sequence[QueryGuard]) -> None:
         """Stop the queries if, by growing by another half, they would need the memory that the node keeps for writes.
 
-        The limit of this process does not tell how much the node and its gateway have taken.
+        The limit of this process does not tell how much the node and its gateway have taken. If the queries keep
+        growing although they were stopped, the process exits.
         """
         held_mb = self._used_bytes() // MIB - PROCESS_MB
-        if guards and held_mb > 0 and (memory := self._machine_memory()).spare_mb < held_mb // 2:
-            text = (
-                f"the queries on this port hold {held_mb:,} MB, and the node has only {memory.available_mb:,} of its "
-                f"{memory.total_mb:,} MB of memory left: try again when fewer queries run, or select less at once"
-            )
-            for guard in guards:
-                guard.stop(PgError(SqlState.OUT_OF_MEMORY, text))
+        if not guards or held_mb <= 0 or (memory := self._machine_memory()).spare_mb >= held_mb // 2:
+            self._stopped_at_mb = inf
+            return
+        self._stopped_at_mb = min(self._stopped_at_mb, held_mb)
+        if held_mb > self._stopped_at_mb + SHORTAGE_GROWTH_MB:
+            log.error("standard_sql_out_of_memory", used_mb=held_mb + PROCESS_MB, available_mb=memory.available_mb)
+            self._exit_process(Exit.OUT_OF_MEMORY)
+        text = (
+            f"the queries on this port hold {held_mb:,} MB, and the node has only {memory.available_mb:,} of its "
+            f"{memory.total_mb:,} MB of memory left: try again when fewer queries run, or select less at once"
+        )
+        for guard in guards:
+            guard.stop(PgError(SqlState.OUT_OF_MEMORY, text))
 
     def _divide_memory(self, guards: Sequence[QueryGuard]) -> list[DuckMemory]:
         """Redistribute the shared memory, and return the `DuckMemory` of each query that must stop."""

@@ -298,8 +298,8 @@ def _reason_of_exit(status: Exit, settings: Settings) -> PgError:
     if status is Exit.OUT_OF_MEMORY:
         return PgError(
             SqlState.OUT_OF_MEMORY,
-            f"{ending} a running query needs more memory than pg_memory_limit_mb ({settings.pg_memory_limit_mb}). "
-            "Connect again. If the query was yours, select less, or compute shorter values",
+            f"{ending} a running query needs more memory than pg_memory_limit_mb ({settings.pg_memory_limit_mb}), "
+            "or than the machine has left. Connect again. If the query was yours, select less, or compute shorter values",
         )
     return PgError(SqlState.ADMIN_SHUTDOWN, f"{ending} it cannot stop its queries. Connect again")
 

@@ -220,6 +220,17 @@ def test_large_queries_stop_before_they_need_the_memory_that_the_node_keeps_for_
         rig.run_and_check(now_s=0)
 
 
+def test_the_process_exits_if_a_stopped_query_goes_on_to_take_the_memory_of_the_node():
+    rig = Rig()
+    rig.memory = Memory(2_048, 600)
+    for sizes_mb in ([456, 520], [530, 594, 595]):
+        assert Exit.OUT_OF_MEMORY not in rig.events
+        with rig.guard().step():
+            for rig.used_mb in sizes_mb:
+                rig.watchdog.check(0)
+    assert 1 == rig.events.count(Exit.OUT_OF_MEMORY)
+
+
 def test_small_queries_run_on_a_machine_that_is_short_of_memory():
     rig = Rig()
     rig.used_mb, rig.memory = 250, Memory(2_048, 100)
