@@ -26,6 +26,11 @@ _UNDIVIDED_STEPS = 2
 """The number of steps that new series may be worth and still be proposed with their rows, as 10,000 of a device are."""
 
 
+def creates_many_series(prepared: Prepared) -> bool:
+    """Tell whether several batches like this one would together take much longer than a step."""
+    return prepared.budget is not None and sum(prepared.budget.work.values()) > STEP_WORK // 2
+
+
 class CreationSteps:
     """The steps that create the series of a prepared batch. They keep neither its rows nor its budget in memory."""
 

@@ -116,8 +116,9 @@ def test_only_a_deletion_that_walks_the_schema_needs_the_permit_for_planning(
     assert [False, True] == has_permit
 
 
-def test_only_one_request_at_a_time_proposes_a_step_of_new_series(node, new_name, monkeypatch):
-    monkeypatch.setattr(creation_steps, "STEP_WORK", 20_000)
+@pytest.mark.parametrize(("step_work", "least_steps"), [(20_000, 9), (200_000, 4)], ids=["divided", "whole"])
+def test_only_one_request_at_a_time_proposes_many_new_series(node, new_name, monkeypatch, step_work, least_steps):
+    monkeypatch.setattr(creation_steps, "STEP_WORK", step_work)
     monkeypatch.setattr(admission, "PLANNING_WAIT_MAX_S", 60)
     running, counts, propose = set(), [], DataGroupMember._propose_prepared
 
@@ -125,6 +126,7 @@ def test_only_one_request_at_a_time_proposes_a_step_of_new_series(node, new_name
         if prepared.budget is not None and sum(prepared.budget.work.values()):
             running.add(threading.get_ident())
             counts.append(len(running))
+            assert not node.admission.planning_permit.has_room("")
         try:
             return await propose(member, prepared, deadline)
         finally:
@@ -137,7 +139,7 @@ def test_only_one_request_at_a_time_proposes_a_step_of_new_series(node, new_name
     monkeypatch.setattr(DataGroupMember, "_propose_prepared", counting)
     with ThreadPoolExecutor(4) as clients:
         list(clients.map(write, [new_name() for _ in range(4)]))
-    assert (True, {1}) == (len(counts) > 8, set(counts))
+    assert (True, {1}) == (len(counts) >= least_steps, set(counts))
 
 
 @pytest.mark.parametrize("is_old", [False, True])
