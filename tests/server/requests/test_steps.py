@@ -80,6 +80,16 @@ def test_long_strings_count_by_their_bytes(block_of):
     assert cells_of([whole]) == cells_of(pieces)
 
 
+@pytest.mark.parametrize("block_of", [block, sparse_block])
+def test_long_names_of_devices_and_columns_count_by_their_bytes(block_of):
+    devices = [(f"root.sg.d{at}".ljust(1_000, "x"), 1, {("s", DataType.DOUBLE): 1.0}) for at in range(3)]
+    columns = [("root.sg.d", 1, {(f"s{at}".ljust(1_000, "x"), DataType.DOUBLE): 1.0 for at in range(3)})]
+    for whole in (placed(block_of("root.sg", rows)) for rows in (devices, columns)):
+        pieces = [piece for step in steps.steps_of([whole]) for piece in step]
+        assert (False, 3) == (steps.stays_whole([whole]), len(pieces))
+        assert cells_of([whole]) == cells_of(pieces)
+
+
 def test_a_sparse_block_with_many_names_is_divided_between_its_rows():
     rows = [("root.sg.d", row, {(f"{name}{row}", DataType.DOUBLE): 1.0 for name in "ab"}) for row in range(30)]
     whole = placed(sparse_block("root.sg", rows))

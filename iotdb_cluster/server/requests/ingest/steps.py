@@ -2,12 +2,13 @@
 
 A node applies a log entry in one piece, and does nothing else for any of its groups meanwhile. Numbers in a table cost
 almost nothing there, however many they are. But each string, device and column becomes a Python object. So the cost of
-a block is counted in strings, and a step has about as many as a node applies in 50 ms. A long string counts as several,
-because its bytes are copied several times.
+a block is counted in strings, and a step has about as many as a node applies in 50 ms. A long string or name counts as
+several, because its bytes are copied several times.
 """
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from operator import itemgetter
 
 import numpy as np
 
@@ -29,6 +30,7 @@ _DEVICE_COST = 20
 _COLUMN_COST = 32
 _BLOCK_COST = 400
 _BYTES_PER_COST = 16
+_NAME_OF = itemgetter(0)
 
 
 def stays_whole(blocks: Sequence[PlacedBlock]) -> bool:
@@ -37,7 +39,7 @@ def stays_whole(blocks: Sequence[PlacedBlock]) -> bool:
 
 
 def most_columns() -> int:
-    """Return the number of columns that a block may have in one step."""
+    """Return the number of columns with short names that a block may have in one step."""
     return max(1, STEP_COST // _COLUMN_COST)
 
 
@@ -61,14 +63,28 @@ def steps_of(blocks: Sequence[PlacedBlock]) -> Iterator[list[PlacedBlock]]:
 
 
 def _cost_of(block: Block) -> int:
-    columns, cost = block.columns, _BLOCK_COST + _DEVICE_COST * len(block.devices)
+    columns, cost = block.columns, _BLOCK_COST + _cost_of_names(block.devices, _DEVICE_COST)
     if type(columns) is NumberColumns:
-        return cost + _COLUMN_COST * len(columns.heads)
+        return cost + _cost_of_names(list(map(_NAME_OF, columns.heads)), _COLUMN_COST)
+    column_cost = _cost_of_names(_names_of(block), _COLUMN_COST)
     if isinstance(columns, CellList):
         # A name is expensive only while its series is new. Later pieces may repeat all names, however small they are.
-        name_cost = _COLUMN_COST * min(len(columns.names), UNDIVIDED_STEPS * most_columns() + 1)
-        return max(name_cost, cost + len(columns.kind_of) + len(columns.texts) // _BYTES_PER_COST)
-    return cost + _COLUMN_COST * len(columns) + _cost_of_table_strings(block)
+        column_cost = min(column_cost, UNDIVIDED_STEPS * STEP_COST + 1)
+        return max(column_cost, cost + len(columns.kind_of) + len(columns.texts) // _BYTES_PER_COST)
+    return cost + column_cost + _cost_of_table_strings(block)
+
+
+def _names_of(block: Block) -> Sequence[str]:
+    return block.columns.names if isinstance(block.columns, CellList) else list(map(_NAME_OF, block.heads))
+
+
+def _cost_of_names(names: Sequence[str], cost_of_one: int) -> int:
+    return cost_of_one * len(names) + sum(map(len, names)) // _BYTES_PER_COST
+
+
+def _most_names(names: Sequence[str], cost_of_one: int) -> int:
+    """Return how many of these devices or columns fill a step, if they have the average length."""
+    return max(1, STEP_COST * len(names) // _cost_of_names(names, cost_of_one))
 
 
 def cost_of_strings(rows: int, columns: Sequence[Packed]) -> int:
@@ -85,9 +101,9 @@ def _cost_of_table_strings(block: Block) -> int:
 
 def _by_columns(given: PlacedBlock) -> Iterator[PlacedBlock]:
     """Divide a very wide table into tables with fewer columns. Each has the rows with a value in its columns."""
-    columns, most = given.block.columns, most_columns()
+    columns, most = given.block.columns, _most_names(_names_of(given.block), _COLUMN_COST)
     if isinstance(columns, CellList):
-        yield from _by_names(given, CellArrays.of(columns))
+        yield from _by_names(given, CellArrays.of(columns), most)
         return
     if len(columns) <= most:
         yield given
@@ -101,12 +117,12 @@ def _by_columns(given: PlacedBlock) -> Iterator[PlacedBlock]:
             yield PlacedBlock(chosen_rows(block, rows), given.rows[rows])
 
 
-def _by_names(given: PlacedBlock, cells: CellArrays) -> Iterator[PlacedBlock]:
-    """Divide a sparse block by its measurements, but only if a single row has too many for a step."""
-    if cells.counts.max() <= most_columns():
+def _by_names(given: PlacedBlock, cells: CellArrays, most: int) -> Iterator[PlacedBlock]:
+    """Divide a sparse block by its measurements, but only if a single row has more than `most`."""
+    if cells.counts.max() <= most:
         yield given
         return
-    share_of = cells.name_of // most_columns()
+    share_of = cells.name_of // most
     for share in np.flatnonzero(np.bincount(share_of)):
         block, rows = chosen_cells(given.block, cells, share_of == share)
         yield PlacedBlock(block, given.rows[rows])
@@ -114,11 +130,11 @@ def _by_names(given: PlacedBlock, cells: CellArrays) -> Iterator[PlacedBlock]:
 
 def _by_rows(given: PlacedBlock) -> Iterator[PlacedBlock]:
     """Divide a block wherever its devices, its strings, its sparse values or their names have filled another step."""
-    block, most_devices = given.block, max(1, STEP_COST // _DEVICE_COST)
+    block, most_devices = given.block, _most_names(given.block.devices, _DEVICE_COST)
     ends = {block.rows, *np.frombuffer(block.row_ends, ENDS)[most_devices - 1 :: most_devices].tolist()}
     if isinstance(block.columns, CellList):
-        value_count = len(block.columns.kind_of)
-        most_values = min(STEP_COST, max(1, value_count * most_columns() // len(block.columns.names)))
+        value_count, names = len(block.columns.kind_of), block.columns.names
+        most_values = min(STEP_COST, max(1, value_count * _most_names(names, _COLUMN_COST) // len(names)))
         full = np.arange(most_values, value_count, most_values)
         ends.update((np.frombuffer(block.columns.ends, ENDS).searchsorted(full) + 1).tolist())
         string_cost = len(block.columns.texts) // _BYTES_PER_COST
