@@ -186,6 +186,7 @@ class StoreJobs:
             page_files=page_files,
             databases=databases,
             schema_changes=schema_changes,
+            schema_bytes=state.schema.size_bytes,
             repaired=repaired,
             version=base.next_version,
             widened=state.schema.widened,

@@ -9,7 +9,7 @@ from iotdb_cluster.storage.timeseries.schema.file import SchemaMark
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.identity import EntryId
-from iotdb_cluster.types.plans import InsertPlan
+from iotdb_cluster.types.plans import DeleteTimeseriesPlan, InsertPlan
 from iotdb_cluster.types.schema import DataType
 from tests.sim.disk import SimDisk
 from tests.storage.timeseries.conftest import DIRECTORY, Bench
@@ -57,7 +57,7 @@ def test_a_flush_that_meets_a_damaged_schema_file_asks_for_another_flush(bench, 
     path = schema_path(bench)
     if fault == "flip":
         bench.disk.flip(path, 3)
-        monkeypatch.setattr(SchemaMark, "wants_rewrite", True)
+        monkeypatch.setattr(SchemaMark, "wants_rewrite", lambda *_: True)
     elif fault == "cut":
         bench.disk.put(path, bench.disk.read(path, 0, 3))
     else:
@@ -72,6 +72,21 @@ def test_a_flush_that_meets_a_damaged_schema_file_asks_for_another_flush(bench, 
         bench.store.reads.value_at("root.sg.d.s", 1),
         bench.store.schema.find("root.sg.e.s").data_type,
     )
+
+
+def test_a_schema_file_is_only_rewritten_if_much_of_it_is_outdated(bench, monkeypatch):
+    """A rewrite loads a second copy of the schema."""
+    monkeypatch.setattr("iotdb_cluster.storage.timeseries.schema.file._REWRITE_BYTES", 0)
+    first = schema_path(bench)
+    for number in range(200):
+        bench.device(f"root.sg.many.d{number}", s=DataType.INT32)
+    bench.flush()
+    assert first == schema_path(bench)
+    bench.write(DeleteTimeseriesPlan("root.sg.many"))
+    bench.flush()
+    assert first != schema_path(bench)
+    bench.reopen()
+    assert (3, None) == (bench.store.reads.value_at("root.sg.d.s", 1), bench.store.schema.find("root.sg.many.d0.s"))
 
 
 def test_the_new_schema_file_lacks_the_series_that_are_created_during_its_flush(bench):

@@ -33,7 +33,9 @@ from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurem
 
 SCHEMA_PREFIX = "schema-"
 _REWRITE_BYTES = 4 * 1024 * 1024
-"""The slack of the schema file: it is rewritten when it exceeds twice its compact size by more than this."""
+"""The slack of the schema file: it is not rewritten until it exceeds twice its compact size by more than this."""
+_MEMORY_PER_FILE_BYTE = 3
+"""A schema's estimated memory is more than so many times the size of its compact file."""
 
 _ENCODER = json.JSONEncoder(separators=(",", ":"))
 _MEASUREMENTS_AT_ONCE = 4
@@ -62,9 +64,12 @@ class SchemaMark:
     crc32: int
     compact_bytes: int
 
-    @property
-    def wants_rewrite(self) -> bool:
-        return self.size > 2 * self.compact_bytes + _REWRITE_BYTES
+    def wants_rewrite(self, memory_bytes: int) -> bool:
+        """Tell whether much of the file is outdated. `memory_bytes` is the estimated memory of the present schema.
+
+        A file that has only grown with its schema is left alone, because a rewrite loads a second copy of the schema.
+        """
+        return self.size > max(2 * self.compact_bytes + _REWRITE_BYTES, memory_bytes // _MEMORY_PER_FILE_BYTE)
 
     def after(self, data: bytes) -> SchemaMark:
         """Return the mark of the file after `data` is appended to it."""
@@ -297,8 +302,10 @@ def whole_schema(series: Mapping[str, Iterable[SeriesRun]]) -> Iterator[Change]:
 
 
 def encode_changes(changes: Iterable[Change]) -> bytes:
-    # Other threads wait during a join of strings, but not during a large join of bytes.
-    return b"".join([piece.encode("ascii") for change in changes for piece in _line_pieces(change)])
+    # A join of the pieces would hold all long names twice.
+    data = io.BytesIO()
+    data.writelines(piece.encode("ascii") for change in changes for piece in _line_pieces(change))
+    return data.getvalue()
 
 
 def _line_pieces(change: Change) -> Iterator[str]:

@@ -10,6 +10,7 @@ from iotdb_cluster.cluster.datagroup.room import STANDSTILL_MS
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
 from iotdb_cluster.storage.timeseries.jobs.job import file_name
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE
+from iotdb_cluster.storage.timeseries.schema.file import SchemaMark
 from iotdb_cluster.types.disk import Wait
 from iotdb_cluster.types.helpers.sizes import MIB
 from tests.sim.cluster.spread_scene import SpreadScene
@@ -145,7 +146,7 @@ def test_a_stopping_node_skips_its_last_flush_if_the_disk_has_just_filled(monkey
 
 @pytest.mark.parametrize("free_share", [0.75, 1.5], ids=["they do not fit", "a new schema file does not fit"])
 def test_new_series_do_not_let_a_flush_fill_the_disk(monkeypatch, free_share):
-    monkeypatch.setattr("iotdb_cluster.storage.timeseries.schema.file._REWRITE_BYTES", MIB)
+    monkeypatch.setattr(SchemaMark, "wants_rewrite", lambda mark, _: mark.size > MIB)
     scene = FullScene(nodes=1, log_keep_entries=1_000).begin()
     (node,) = scene.nodes
     member = scene.member(node, scene.group)
