@@ -299,7 +299,8 @@ def _reason_of_exit(status: Exit, settings: Settings) -> PgError:
         return PgError(
             SqlState.OUT_OF_MEMORY,
             f"{ending} a running query needs more memory than pg_memory_limit_mb ({settings.pg_memory_limit_mb}), "
-            "or than the machine has left. Connect again. If the query was yours, select less, or compute shorter values",
+            "or than the machine has left. Connect again. If the query was yours, select less, or compute shorter "
+            "values",
         )
     return PgError(SqlState.ADMIN_SHUTDOWN, f"{ending} it cannot stop its queries. Connect again")
 
