@@ -60,12 +60,17 @@ def test_the_steps_have_every_value_once_and_in_the_order_of_its_series(block_of
     assert max(steps._cost_of(piece.block) for piece in pieces) <= 3 * steps.STEP_COST + 2
 
 
-def test_numbers_of_one_device_stay_whole_however_many_they_are():
-    rows = [("root.sg.d", row, {("a", DataType.INT32): 1, ("b", DataType.DOUBLE): 1.0}) for row in range(1_000)]
-    assert steps.stays_whole([placed(block("root.sg", rows))])
+@pytest.mark.parametrize("data_type", [DataType.INT32, DataType.DOUBLE])
+def test_six_numbers_count_as_one_string(data_type):
+    rows = [("root.sg.d", row, {("a", data_type): 1, ("b", data_type): 2}) for row in range(600)]
+    assert steps.stays_whole([placed(block("root.sg", rows[:200]))])
+    whole = placed(block("root.sg", rows))
+    pieces = [piece for step in steps.steps_of([whole]) for piece in step]
+    assert (False, [200] * 3) == (steps.stays_whole([whole]), [piece.block.rows for piece in pieces])
+    assert cells_of([whole]) == cells_of(pieces)
 
 
-@pytest.mark.parametrize(("count", "is_whole"), [(140, True), (150, False)])
+@pytest.mark.parametrize(("count", "is_whole"), [(120, True), (130, False)])
 def test_a_write_is_only_divided_if_it_needs_more_than_two_steps(count, is_whole):
     whole = placed(block("root.sg", [("root.sg.d", row, {("s", DataType.TEXT): b""}) for row in range(count)]))
     assert is_whole == steps.stays_whole([whole])
@@ -108,7 +113,7 @@ def test_a_sparse_row_with_too_many_values_is_divided_by_its_names():
 
 
 def written_with(*errors):
-    """Write 300 strings in three steps, which end with these errors. Return the errors of each step's first row."""
+    """Write 255 strings in three steps, which end with these errors. Return the errors of each step's first row."""
     clock, left = MonotonicClock(), list(errors)
     router = Router.__new__(Router)
     router._context = SimpleNamespace(clock=clock, admission=Admission())
@@ -119,10 +124,10 @@ def written_with(*errors):
         return {} if error is None else dict.fromkeys(blocks[0].rows.tolist(), error)
 
     router._insert_step = insert_step
-    whole = placed(block("root.sg", [("root.sg.d", row, {("s", DataType.TEXT): b""}) for row in range(300)]))
-    refused = drive(router.insert(RowBlocks(300, [whole], []), Deadline.after(clock, 1_000)), clock)
+    whole = placed(block("root.sg", [("root.sg.d", row, {("s", DataType.TEXT): b""}) for row in range(255)]))
+    refused = drive(router.insert(RowBlocks(255, [whole], []), Deadline.after(clock, 1_000)), clock)
     assert not left
-    return [type(refused[row]) if row in refused else None for row in (0, 100, 200)]
+    return [type(refused[row]) if row in refused else None for row in (0, 85, 170)]
 
 
 def test_refused_values_do_not_stop_the_later_steps():

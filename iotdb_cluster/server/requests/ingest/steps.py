@@ -1,9 +1,9 @@
 """Divides a large write into *steps*, which are sent one after the other (docs/internals/writes.md, "Steps").
 
-A node applies a log entry in one piece, and does nothing else for any of its groups meanwhile. Numbers in a table cost
-almost nothing there, however many they are. But each string, device and column becomes a Python object. So the cost of
-a block is counted in strings, and a step has about as many as a node applies in 50 ms. A long string or name counts as
-several, because its bytes are copied several times.
+A node applies a log entry in one piece, and does nothing else for any of its groups meanwhile. Each string, device and
+column becomes a Python object there. So the cost of a block is counted in strings, and a step has about as many as a
+node applies in 50 ms. A long string or name counts as several, because its bytes are copied several times. Numbers in a
+table are only copied, mostly on their way to the followers, so several count as one string.
 """
 
 from collections.abc import Iterator, Sequence
@@ -30,6 +30,7 @@ _DEVICE_COST = 20
 _COLUMN_COST = 32
 _BLOCK_COST = 400
 _BYTES_PER_COST = 16
+_NUMBERS_PER_COST = 6
 _NAME_OF = itemgetter(0)
 
 
@@ -65,13 +66,14 @@ def steps_of(blocks: Sequence[PlacedBlock]) -> Iterator[list[PlacedBlock]]:
 def _cost_of(block: Block) -> int:
     columns, cost = block.columns, _BLOCK_COST + _cost_of_names(block.devices, _DEVICE_COST)
     if type(columns) is NumberColumns:
-        return cost + _cost_of_names(list(map(_NAME_OF, columns.heads)), _COLUMN_COST)
+        cost += _cost_of_names(list(map(_NAME_OF, columns.heads)), _COLUMN_COST)
+        return cost + (len(columns.values) + len(block.times)) // (8 * _NUMBERS_PER_COST)
     column_cost = _cost_of_names(_names_of(block), _COLUMN_COST)
     if isinstance(columns, CellList):
         # A name is expensive only while its series is new. Later pieces may repeat all names, however small they are.
         column_cost = min(column_cost, UNDIVIDED_STEPS * STEP_COST + 1)
         return max(column_cost, cost + len(columns.kind_of) + len(columns.texts) // _BYTES_PER_COST)
-    return cost + column_cost + _cost_of_table_strings(block)
+    return cost + column_cost + _cost_of_cells(block)
 
 
 def _names_of(block: Block) -> Sequence[str]:
@@ -87,16 +89,19 @@ def _most_names(names: Sequence[str], cost_of_one: int) -> int:
     return max(1, STEP_COST * len(names) // _cost_of_names(names, cost_of_one))
 
 
-def cost_of_strings(rows: int, columns: Sequence[Packed]) -> int:
-    """Return the cost of the string columns of a table or a tablet. Both need 4 bytes to delimit each string."""
-    count = rows * len(columns)
-    return count + (sum(map(len, columns)) - 4 * count) // _BYTES_PER_COST
+def cost_of_cells(rows: int, column_count: int, strings: Sequence[Packed]) -> int:
+    """Return the cost of the cells of a table or a tablet. `strings` are its columns of strings.
+
+    Both forms need 4 bytes to delimit each string. The timestamps count as another column of numbers.
+    """
+    string_count, number_count = rows * len(strings), rows * (column_count - len(strings) + 1)
+    string_bytes = sum(map(len, strings)) - 4 * string_count
+    return string_count + string_bytes // _BYTES_PER_COST + number_count // _NUMBERS_PER_COST
 
 
-def _cost_of_table_strings(block: Block) -> int:
-    if type(block.columns) is NumberColumns:
-        return 0
-    return cost_of_strings(block.rows, [each.values for each in block.table if each.data_type not in WIDTH_BYTES])
+def _cost_of_cells(block: Block) -> int:
+    strings = [each.values for each in block.table if each.data_type not in WIDTH_BYTES]
+    return cost_of_cells(block.rows, len(block.columns), strings)
 
 
 def _by_columns(given: PlacedBlock) -> Iterator[PlacedBlock]:
@@ -129,7 +134,7 @@ def _by_names(given: PlacedBlock, cells: CellArrays, most: int) -> Iterator[Plac
 
 
 def _by_rows(given: PlacedBlock) -> Iterator[PlacedBlock]:
-    """Divide a block wherever its devices, its strings, its sparse values or their names have filled another step."""
+    """Divide a block wherever its devices, its values or the names of its sparse values have filled another step."""
     block, most_devices = given.block, _most_names(given.block.devices, _DEVICE_COST)
     ends = {block.rows, *np.frombuffer(block.row_ends, ENDS)[most_devices - 1 :: most_devices].tolist()}
     if isinstance(block.columns, CellList):
@@ -137,11 +142,11 @@ def _by_rows(given: PlacedBlock) -> Iterator[PlacedBlock]:
         most_values = min(STEP_COST, max(1, value_count * _most_names(names, _COLUMN_COST) // len(names)))
         full = np.arange(most_values, value_count, most_values)
         ends.update((np.frombuffer(block.columns.ends, ENDS).searchsorted(full) + 1).tolist())
-        string_cost = len(block.columns.texts) // _BYTES_PER_COST
+        cell_cost = len(block.columns.texts) // _BYTES_PER_COST
     else:
-        string_cost = _cost_of_table_strings(block)
-    if string_cost:
-        most_rows = max(1, STEP_COST * block.rows // string_cost)
+        cell_cost = _cost_of_cells(block)
+    if cell_cost:
+        most_rows = max(1, STEP_COST * block.rows // cell_cost)
         ends.update(range(most_rows, block.rows, most_rows))
     if len(ends) == 1:
         yield given

@@ -4,7 +4,7 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import NO_EFFECT_CODES, OutcomeUnknown, RequestError, RowsNotWritten
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks
-from iotdb_cluster.server.requests.ingest.steps import STEP_COST, UNDIVIDED_STEPS, cost_of_strings, most_columns
+from iotdb_cluster.server.requests.ingest.steps import STEP_COST, UNDIVIDED_STEPS, cost_of_cells, most_columns
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.storage.columns.block_rows import row_ranges
 from iotdb_cluster.storage.columns.tablets import block_of_tablet, first_row_of
@@ -43,10 +43,8 @@ def _is_too_wide(plan: TabletPlan) -> bool:
 def _stays_whole(plan: TabletPlan) -> bool:
     if _is_too_wide(plan):
         return False
-    if DataType.TEXT not in plan.data_types:
-        return True
     strings = [column for column, kind in zip(plan.columns, plan.data_types, strict=True) if kind is DataType.TEXT]
-    return cost_of_strings(plan.rows, strings) <= UNDIVIDED_STEPS * STEP_COST
+    return cost_of_cells(plan.rows, len(plan.columns), strings) <= UNDIVIDED_STEPS * STEP_COST
 
 
 async def _write_first_row(
