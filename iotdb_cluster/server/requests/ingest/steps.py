@@ -101,7 +101,7 @@ def cost_of_cells(rows: int, column_count: int, strings: Sequence[Packed]) -> in
 
 def _cost_of_cells(block: Block) -> int:
     strings = [each.values for each in block.table if each.data_type not in WIDTH_BYTES]
-    return cost_of_cells(block.rows, len(block.columns), strings)
+    return cost_of_cells(block.rows, len(block.table), strings)
 
 
 def _by_columns(given: PlacedBlock) -> Iterator[PlacedBlock]:
