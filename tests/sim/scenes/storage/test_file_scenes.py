@@ -27,6 +27,7 @@ def test_the_files_of_kinds_answer_windows_after_a_snapshot_a_split_and_a_restar
     scene = SpreadScene(log_keep_entries=6).begin()
     late, database = scene.nodes[0], scene.database
     late.crash(power_loss=True)
+    scene.sql("FLUSH")  # The scene's own few rows would rightly share a file with whichever kind is flushed first.
     rows = ", ".join(f"({time}, {time / 4})" for time in TIMES)
     for _ in range(12):  # These are too many entries for the log, so the late node needs a snapshot.
         for kind in KINDS:
