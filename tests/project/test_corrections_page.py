@@ -24,6 +24,8 @@ INSTRUCTIONS = {
     "Start the collectors with the new type": {"bar": "4.5", "running": "true"},
 }
 """What the collector writes to the new device after each sentence."""
+LATE_RESULT = f"INSERT INTO root.hourly.pump(time, running) VALUES ({MARCH_1}, 1)"
+"""What a run of the continuous query stores if it has read its window just before the series were deleted."""
 
 
 def steps():
@@ -36,11 +38,31 @@ def steps():
         end = block.end()
 
 
+def has_run(session, statements):
+    """Run statements until one fails because its series exists, and tell whether none did."""
+    try:
+        for statement in statements:
+            session.execute(statement)
+    except RequestError as error:
+        if "already exist" not in error.message:
+            raise
+        return False
+    return True
+
+
 def follow_the_page(session, collector, send):
     for prose, statements in steps():
         for sentence, values in INSTRUCTIONS.items():
             if sentence in prose:
                 collector.switch(NEW, values)
+        if "If a series already exists" in prose:
+            session.execute(statements[0])
+            session.execute(LATE_RESULT)
+            assert not has_run(session, statements[1:])
+            wait_for(partial(has_run, session, statements), "no query stores a result meanwhile")
+            # The pipe would leave out the series with the new type, as the page says.
+            session.execute(f"DELETE TIMESERIES {CENTRE}.pump.running")
+            continue
         for statement in statements * (2 if "You can repeat this block" in prose else 1):
             rows = list(session.execute(statement) or ())
             if statement.startswith("EXPLAIN CHANGES") and "FROM root.hourly" in statement:
@@ -50,9 +72,6 @@ def follow_the_page(session, collector, send):
             elif statement.startswith("EXPLAIN CHANGES"):
                 assert {(0, 0)} == {row[2:] for row in rows}, statement
             collector.wait_for_a_row()
-        if statements[0].startswith("DELETE TIMESERIES"):
-            # The pipe would leave out the series with the new type, as the page says.
-            session.execute(f"DELETE TIMESERIES {CENTRE}.pump.running")
         if "DELETE FROM" in statements[0] or "* 10" in statements[0]:
             send()
         if statements[0].startswith("CREATE DATABASE"):
