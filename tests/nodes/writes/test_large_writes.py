@@ -1,15 +1,19 @@
 """Rows with too many fields are refused on every way in, and many small values are written in steps."""
 
 import struct
+from dataclasses import replace
 
 import pytest
 
+from iotdb_cluster.apps.line_protocol.parser import parse
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.tables import mixed_rows
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.ingest import layout, router, steps
 from iotdb_cluster.server.services.v2020 import tablets, values
 from iotdb_cluster.types import write_limits
 from iotdb_cluster.types.schema import DataType
+from tests.client.internal import internal
 from tests.nodes.current_client import DOUBLE, TEXT, current_session, packed, packed_value
 from tests.nodes.current_client import IDL as CURRENT
 from tests.nodes.rig import IDL, LoggedIn, code, said, stock
@@ -89,6 +93,36 @@ def test_a_tablet_of_many_strings_takes_several_entries(node, session, new_name,
     assert entries(node) >= before + 2 + 3
     latest = {time: (time, str(row), row) for row, time in enumerate(times)}
     assert list(latest.values()) == rows_of(node, f"SELECT s, n FROM {device}")
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+def test_a_tablet_of_many_numbers_takes_several_entries(node, session, new_name, small_steps, is_old):
+    device, times = f"{new_name()}.d", [T + row % 10_000 for row in range(12_000)]
+    assert 200 == code(session.insert(device, 1, n="1.5"))
+    tablet, before = (device, ["n"], [DOUBLE], times, struct.pack(">12000d", *range(12_000))), entries(node)
+    with current_session(node) as current:
+        assert 200 == (code(insert_batch(session, *tablet).status) if is_old else current.insert_tablet(*tablet).code)
+    assert entries(node) >= before + 4
+    latest = {time: (time, row) for row, time in enumerate(times)}
+    assert list(latest.values()) == rows_of(node, f"SELECT n FROM {device} WHERE time > 1")
+
+
+def test_an_old_tablet_of_many_numbers_is_still_refused_whole_for_a_wrong_type(node, session, new_name, small_steps):
+    device = f"{new_name()}.d"
+    assert 200 == code(session.insert(device, 1, s="'first'"))
+    answer = insert_batch(session, device, ["n", "s"], [DOUBLE] * 2, range(T, T + 12_000), packed(DOUBLE, 1) * 24_000)
+    assert "the tablet has DOUBLE values" in said(answer.status)[1]
+    assert [(1,)] == rows_of(node, f"SELECT count(*) FROM {device}")
+
+
+def test_a_client_that_joins_its_strings_in_pieces_sends_them_all(node, new_name, monkeypatch):
+    monkeypatch.setattr(mixed_rows, "_JOINED_TEXTS", 2)
+    device, texts = f"{new_name()}.d", ["a", "bb", "", "ccc", "dddd"]
+    with Session([node.client_address]) as client:
+        client.execute(f"CREATE TIMESERIES {device}.s TEXT")
+        (batch,) = parse("\n".join(f'm s="{text}" {T + row}' for row, text in enumerate(texts)).encode(), "ms", 0)
+        internal(client).insert_columns(replace(batch.rows, devices=[device] * len(texts)))
+    assert list(enumerate(texts, T)) == rows_of(node, f"SELECT s FROM {device}")
 
 
 def test_an_old_tablet_of_few_long_strings_takes_several_entries(node, session, new_name, small_steps):
