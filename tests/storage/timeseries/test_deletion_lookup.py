@@ -8,8 +8,8 @@ import pytest
 
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.storage.columns.series_table import SeriesTable
+from iotdb_cluster.storage.timeseries.memory.affected_devices import Target, affected_devices
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList
-from iotdb_cluster.storage.timeseries.memory.device_masks import Target, affected_devices
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
 from iotdb_cluster.storage.timeseries.read import deletion_lookup
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch
@@ -37,8 +37,8 @@ def test_a_search_finds_the_series_that_each_pattern_matches():
     for path in PATHS:
         found = {
             (DEVICES[at], name)
-            for is_affected, measurement in affected_devices(DEVICES, Target(path, None, frozenset()))
-            for at, name in product(is_affected.nonzero()[0], ("a", "s"))
+            for affected, measurement in affected_devices(DEVICES, Target(path, None, frozenset()))
+            for at, name in product(affected, ("a", "s"))
             if measurement in ("*", name)
         }
         assert matching[path] == found, path

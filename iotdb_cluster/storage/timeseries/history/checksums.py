@@ -10,8 +10,6 @@ from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 
-import numpy as np
-
 from iotdb_cluster.errors import Corruption, FileDamaged
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.widening import WideKeys, WidenedSeries
@@ -21,7 +19,7 @@ from iotdb_cluster.storage.timeseries.history.tested_files import TestedFiles, r
 from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.proof import FileChecksums
 from iotdb_cluster.storage.timeseries.jobs.visible_files import Selection, VisibleFiles, related_sets
-from iotdb_cluster.storage.timeseries.memory.device_masks import affected_devices
+from iotdb_cluster.storage.timeseries.memory.affected_devices import affected_devices
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
@@ -189,7 +187,7 @@ def affected_in(period: Period, files: Sequence[Indexed]) -> Selection:
     names: set[str] = set()
     for _, index in files:
         for deletion in period.deletions:
-            for is_affected, name in affected_devices(index.devices, deletion.target):
-                devices.update(index.devices[at] for at in np.flatnonzero(is_affected).tolist())
+            for affected, name in affected_devices(index.devices, deletion.target):
+                devices.update(index.devices[at] for at in affected.tolist())
                 names.update(index.columns if name == WILDCARD else (name,))
     return Selection(frozenset(devices), frozenset(names))

@@ -9,7 +9,7 @@ from iotdb_cluster.storage.columns.blocks import DeviceRows
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.sparse import SparseColumns
 from iotdb_cluster.storage.columns.values import TIME, Times
-from iotdb_cluster.storage.timeseries.memory.device_masks import Target, affected_devices, fixed_nodes
+from iotdb_cluster.storage.timeseries.memory.affected_devices import Target, affected_devices, fixed_nodes
 from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, split_series
 from iotdb_cluster.types.patterns import Pattern
@@ -186,15 +186,14 @@ def without_deleted(rows: DeviceRows, clean: int, deletions: Iterable[Deletion])
     for deletion in later:
         if not deletion.hides_in(clean, first, last):
             continue
-        for is_affected, measurement in affected_devices(rows.devices, deletion.target):
+        for affected, measurement in affected_devices(rows.devices, deletion.target):
             if measurement not in names:
                 continue
-            (places,) = is_affected.nonzero()
-            begin, end = int(places[0]), int(places[-1]) + 1
+            begin, end = int(affected[0]), int(affected[-1]) + 1
             low, high = rows.bounds(begin)[0], rows.bounds(end - 1)[1]
             is_gone = deletion.has_times(rows.times[low:high])
-            if len(places) < end - begin:
-                is_gone &= is_affected[begin:end].repeat(rows.counts[begin:end])
+            if len(affected) < end - begin:
+                is_gone &= np.isin(np.arange(begin, end), affected).repeat(rows.counts[begin:end])
             if is_gone.any():
                 gone.append((None if measurement == WILDCARD else measurement, low, is_gone))
     return without_cells(rows, gone).with_values() if gone else rows

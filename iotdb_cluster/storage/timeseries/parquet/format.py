@@ -45,7 +45,7 @@ from iotdb_cluster.storage.columns.arrow_arrays import (
 )
 from iotdb_cluster.storage.columns.compact_ints import CompactInts
 from iotdb_cluster.storage.columns.values import TIME, Times
-from iotdb_cluster.storage.timeseries.memory.device_masks import buckets_of
+from iotdb_cluster.storage.timeseries.memory.affected_devices import buckets_of
 from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES, SCALING_CHARACTERS
 from iotdb_cluster.storage.timeseries.parquet.sized_cache import SizedCache
 from iotdb_cluster.types.buckets import BUCKETS

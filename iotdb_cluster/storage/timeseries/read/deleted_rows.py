@@ -7,9 +7,10 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from iotdb_cluster.storage.columns.frames import ranges
 from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.storage.timeseries.memory.affected_devices import affected_devices
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, concerns, spans_left
-from iotdb_cluster.storage.timeseries.memory.device_masks import affected_devices
 from iotdb_cluster.storage.timeseries.parquet.file_facts import NO_DELETED_ROWS, DeletedRows, facts_of
 from iotdb_cluster.storage.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
@@ -116,8 +117,9 @@ def _deleted_rows(index: FileIndex, deletion: Deletion) -> float:
     A row that loses only one of its measurements counts as a fraction.
     """
     parts, count = index.parts, 0.0
-    for is_matching, measurement in affected_devices(index.devices, deletion.target):
-        own = np.flatnonzero(np.repeat(is_matching, np.diff(index.part_starts[:])))
+    for affected, measurement in affected_devices(index.devices, deletion.target):
+        starts = index.part_starts[affected]
+        own = ranges(starts, index.part_starts[affected + 1] - starts)
         share = _deleted_shares(deletion, parts.min_time[own], parts.max_time[own])
         if measurement != WILDCARD:
             share *= _shares_of_column(index, parts.fill[own], measurement)

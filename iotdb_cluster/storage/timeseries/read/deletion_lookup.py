@@ -14,8 +14,8 @@ import numpy as np
 from iotdb_cluster.storage.columns.frames import Mask, ranges
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.storage.timeseries.memory.affected_devices import Target, affected_devices
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
-from iotdb_cluster.storage.timeseries.memory.device_masks import Target, affected_devices
 from iotdb_cluster.storage.timeseries.read.chunks import DEVICE, FIRST, LAST, NO_PARTS, Source
 from iotdb_cluster.types.paths import WILDCARD
 
@@ -51,9 +51,9 @@ class DeletionLookup:
         rows: list[tuple[int, int, int, int, int]] = []
         listed: list[Positions] = []
         for target, alike in _by_target(deletions).items():
-            for is_affected, measurement in affected_devices(devices, target):
+            for affected, measurement in affected_devices(devices, target):
                 place = places.setdefault(measurement, len(places))
-                device_set = numbers_of_sets.setdefault(is_affected.nonzero()[0].tobytes(), len(numbers_of_sets))
+                device_set = numbers_of_sets.setdefault(affected.tobytes(), len(numbers_of_sets))
                 for each in alike:
                     if each.listed is None:
                         rows.append((device_set, each.number, each.since, each.until, place))

@@ -8,6 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.types.buckets import BUCKETS, Buckets, bucket_of
 from iotdb_cluster.types.helpers.name_caches import cache_of_names
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, split_series
@@ -23,22 +24,20 @@ class Target(NamedTuple):
     exceptions: frozenset[str]
 
 
-def affected_devices(devices: tuple[str, ...], target: Target) -> Iterator[tuple[Mask, str]]:
-    """Yield masks of the devices that a deletion affects, each with the affected measurement or `WILDCARD`.
+def affected_devices(devices: tuple[str, ...], target: Target) -> Iterator[tuple[Positions, str]]:
+    """Yield the ascending positions of the devices that a deletion affects, with the measurement or `WILDCARD`.
 
-    No mask is empty.
+    No array of positions is empty. One statement may leave a deletion for each of thousands of devices, so callers
+    should spend time only on the devices at these positions.
     """
-    for is_matching, measurement in _matching_devices(devices, target.path):
-        if target.buckets is None and not target.exceptions:
-            yield is_matching, measurement
-            continue
-        is_affected = is_matching
+    for matching, measurement in _matching_devices(devices, target.path):
+        affected = matching
         if target.buckets is not None:
-            is_affected = is_affected & _are_in(devices, target.buckets)
+            affected = affected[_are_in(buckets_of(devices)[affected], target.buckets)]
         if target.exceptions:
-            is_affected = is_affected & ~_are_excepted(devices, target.exceptions)
-        if is_affected.any():
-            yield is_affected, measurement
+            affected = affected[~_are_excepted(devices, target.exceptions)[affected]]
+        if len(affected):
+            yield affected, measurement
 
 
 def fixed_nodes(pattern: Pattern) -> tuple[str, ...]:
@@ -46,8 +45,8 @@ def fixed_nodes(pattern: Pattern) -> tuple[str, ...]:
     return pattern.nodes[: pattern.nodes.index(WILDCARD)] if pattern.has_wildcard else pattern.nodes
 
 
-def _matching_devices(devices: tuple[str, ...], path: str) -> Iterator[tuple[Mask, str]]:
-    """Yield masks of the sorted devices that match the pattern `path`, each with its measurement or `WILDCARD`.
+def _matching_devices(devices: tuple[str, ...], path: str) -> Iterator[tuple[Positions, str]]:
+    """Yield the positions of the sorted devices that match the pattern `path`, with the measurement or `WILDCARD`.
 
     Only devices at and below the pattern's path before its first wildcard can match, and the parent of that path if the
     pattern has no wildcard, because it may then name a series. If nothing but one or two `*` follows that path, a
@@ -73,20 +72,19 @@ def _matching_devices(devices: tuple[str, ...], path: str) -> Iterator[tuple[Mas
         found.append((_range_at(devices, device), measurement))
     for (low, high), measurement in found:
         if low < high:
-            is_matching = np.zeros(len(devices), np.bool_)
-            is_matching[low:high] = True
-            yield is_matching, measurement
+            yield np.arange(low, high), measurement
 
 
 @cache_of_names(64)
-def _tested_devices(devices: tuple[str, ...], pattern: Pattern, low: int, high: int) -> tuple[tuple[Mask, str], ...]:
-    """Match each device from position `low` up to `high` against a pattern, and return a mask per measurement.
+def _tested_devices(
+    devices: tuple[str, ...], pattern: Pattern, low: int, high: int
+) -> tuple[tuple[Positions, str], ...]:
+    """Match each device from position `low` up to `high` against a pattern, and return the matches by measurement.
 
     The result is cached, because most files and blocks of a database have the same devices.
     """
-    found = np.full(len(devices), None, object)
-    found[low:high] = [_measurement_of(pattern, device) for device in devices[low:high]]
-    return tuple((found == name, name) for name in sorted({*found[low:high]} - {None}))
+    found = np.array([_measurement_of(pattern, device) for device in devices[low:high]], object)
+    return tuple((low + np.flatnonzero(found == name), name) for name in sorted({*found} - {None}))
 
 
 @cache_of_names(1 << 16)
@@ -103,8 +101,8 @@ def buckets_of(devices: tuple[str, ...]) -> NDArray[np.uint8]:
     return np.array([bucket_of(device) for device in devices], np.uint8)
 
 
-def _are_in(devices: tuple[str, ...], buckets: Buckets) -> Mask:
-    return np.array([bucket in buckets for bucket in range(BUCKETS)])[buckets_of(devices)]
+def _are_in(of_devices: NDArray[np.uint8], buckets: Buckets) -> Mask:
+    return np.array([bucket in buckets for bucket in range(BUCKETS)])[of_devices]
 
 
 def _are_excepted(devices: Sequence[str], exceptions: frozenset[str]) -> Mask:
