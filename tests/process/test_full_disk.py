@@ -85,6 +85,8 @@ def takes_writes(session):
 
 
 def rows_of(session):
+    if list(session.query("COUNT TIMESERIES root.plant.**")) == [(0,)]:
+        return 0
     return sum(sum(row) for row in session.query("SELECT count(s0) FROM root.plant.**"))
 
 
