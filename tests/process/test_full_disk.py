@@ -3,6 +3,7 @@
 import shutil
 import subprocess
 import time
+from datetime import datetime
 from itertools import product
 
 import numpy as np
@@ -16,6 +17,7 @@ from iotdb_cluster.errors import DiskNearlyFull, RequestError
 from iotdb_cluster.storage.timeseries.jobs.job import file_name
 from iotdb_cluster.system.ballast import BALLAST_DIRECTORY
 from iotdb_cluster.types.helpers.sizes import MIB
+from tests.nodes.asking import rows_so_far
 from tests.process.clusters import address, report_of
 from tests.process.conftest import wait_for
 from tests.process.small_disks import OTHER_FILE, fill, fill_while_suspended, running_on_small_disks, set_quota
@@ -85,9 +87,7 @@ def takes_writes(session):
 
 
 def rows_of(session):
-    if list(session.query("COUNT TIMESERIES root.plant.**")) == [(0,)]:
-        return 0
-    return sum(sum(row) for row in session.query("SELECT count(s0) FROM root.plant.**"))
+    return sum(map(sum, rows_so_far(session, "SELECT count(s0) FROM root.plant.**")))
 
 
 REMEDIES = {
@@ -151,6 +151,14 @@ def test_the_advised_remedies_on_a_full_disk_keep_the_results_and_the_centre(tmp
         history = points_below(session, "root.plant")
         followers = Followers((node.ip, node.client_port), "root.plant")
         wait_for(lambda: report_of(node).ballast_bytes, "the node has a ballast")
+
+        def has_caught_up():
+            (query,) = session.query("SHOW CQS").to_arrow().to_pylist()
+            until = query["ComputedUntil"]
+            return until is not None and datetime.fromisoformat(until).timestamp() * 1000 > now - DAY_MS
+
+        # On a full disk, expiry waits for no query, and lists as lost whatever the query has not yet reported as done.
+        wait_for(has_caught_up, "the query has reported its first runs")
 
         def follow(remedy, points_left):
             fill_while_suspended(node)

@@ -12,6 +12,7 @@ import pyarrow as pa
 import pytest
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
+from tests.nodes.asking import rows_so_far
 from tests.process.clusters import log_of, report_of
 from tests.process.conftest import wait_for
 from tests.process.scenes import SceneNodes, wait_for_tiles_before
@@ -98,7 +99,7 @@ class LargePlant(Plant):
                     assert np.array_equal(values_of(day, rows), [column.to_numpy() for column in columns])
                 (counts,) = session.query(f"SELECT count(*) FROM {DEVICE}")
                 assert {len(self.days) * rows} == set(tuple(counts)[-len(FIELDS) :])
-                assert self.prices == dict(map(tuple, session.query(f"SELECT price FROM {DATABASE}.*")))
+                assert self.prices == dict(rows_so_far(session, f"SELECT price FROM {DATABASE}.*"))
 
 
 def times_of(day, rows):

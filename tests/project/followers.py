@@ -94,7 +94,8 @@ class Followers:
             assert () == losses
             assert expected == points_below(session, CENTRE)
             wait_for(lambda: counts == self._settled(points_below(session, COUNTS)), "the query has counted all points")
-            assert [] == list(session.query("SHOW CQ LOSSES"))
+            listed = list(session.query("SHOW CQ LOSSES"))
+            assert [] == listed, listed
 
     def _settled(self, counts):
         return {(series, hour): count for (series, hour), count in counts.items() if series not in self._live_series}
