@@ -20,6 +20,8 @@ from tests.process.clusters import orphans, report_of
 from tests.process.conftest import wait_for
 
 TIMEOUT_S = 120
+LATER = "later"
+"""The measurement that shows that a cluster takes writes after its recovery. The history does not have it."""
 
 
 class DataHarmed(AssertionError):
@@ -37,7 +39,7 @@ def check_recovery(cluster: LocalCluster, recording: Recording, cut: Cut) -> Non
         _wait_for(cluster, lambda: not _leftovers(cluster), "the files of moves and dropped databases are deleted")
         with _session(cluster.nodes[0]) as session:
             for database in DATABASES:
-                session.insert_row(f"{database}.d0", BEGIN_MS, ["later"], [1.0])
+                session.insert_row(f"{database}.d0", BEGIN_MS, [LATER], [1.0])
         # The moves have gone on, and must not have lost anything either.
         _check_points(cluster, recording, cut)
         _check_no_repair(cluster)
@@ -100,7 +102,7 @@ def _points_at(node: LocalNode) -> np.ndarray:
         minutes, rests = np.divmod(table["Time"].cast(pa.int64()).to_numpy() - BEGIN_MS, MINUTE_MS)
         if rests.any() or not ((minutes >= 0) & (minutes < MINUTES)).all():
             raise DataHarmed(f"at {node.name}, {database} has points at times that nobody has written")
-        for series in table.column_names[1:]:
+        for series in set(table.column_names[1:]) - {f"{database}.d0.{LATER}"}:
             device = int(series.removeprefix(f"{database}.d").removesuffix(".v"))
             found[number, device, minutes] = table[series].fill_null(ABSENT).to_numpy()
     return found

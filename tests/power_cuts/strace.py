@@ -134,7 +134,8 @@ class _Translator:
                 return [MakeDirectory(path)]
             case ("rename", _, _) | ("renameat", _, _, _, _) | ("renameat2", _, _, _, _, "0"):
                 return [Rename(path, *others)]
-            case ("link", _, _) | ("linkat", _, _, _, _, "0"):
+            case ("link", _, _) | ("linkat", _, _, _, _, "0" | "AT_SYMLINK_FOLLOW"):
+                # The flag changes nothing, because the model refuses to create a symbolic link.
                 return [Link(path, *others)]
             case ("unlink" | "unlinkat" | "rmdir", *_):
                 return [Remove(path)]

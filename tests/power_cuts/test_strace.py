@@ -51,6 +51,7 @@ def operations_of(*calls):
         ("fsync(3</disk>) = 0", [Sync(PurePath())]),
         ('rename("/disk/a", "/disk/b") = 0', [Rename(A, B)]),
         ('link("/disk/a", "/disk/b") = 0', [Link(A, B)]),
+        ('linkat(AT_FDCWD</>, "/disk/a", AT_FDCWD</>, "/disk/b", AT_SYMLINK_FOLLOW) = 0', [Link(A, B)]),
         ('renameat(AT_FDCWD</>, "/disk/a", 3</disk>, "b") = 0', [Rename(A, B)]),
         ('unlinkat(3</disk/a>, "b", 0) = 0', [Remove(A / B)]),
     ],
