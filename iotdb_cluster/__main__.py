@@ -141,7 +141,8 @@ def start(conf: Path, options: StartOptions, *, show_address: bool, seed_nodes: 
             configuration.print_notices()
     check_address(configuration.settings)
     # A crash, such as from a bad sector under a mapped file, ends the process at once. This prints the stack first.
-    faulthandler.enable()
+    # Printing the C stack, too, can crash again, and so hide the signal by which `start` explains the exit.
+    faulthandler.enable(c_stack=False)
     set_up_logging(configuration.settings)
     with lasting_objects():
         from iotdb_cluster.server.node.children.gateway import GatewaySupervisor

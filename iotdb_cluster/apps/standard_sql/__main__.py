@@ -40,7 +40,7 @@ def main() -> None:
     settings = Settings(**json.loads(os.environ[SETTINGS_VARIABLE]))
     listener = socket.socket(fileno=int(sys.argv[1]))
     link = socket.socket(fileno=int(sys.argv[2]))
-    faulthandler.enable()
+    faulthandler.enable(c_stack=False)
     set_up_logging(replace(settings, log_file=""))
     allow_open_files()
     note_missing_dateutil()
