@@ -22,7 +22,8 @@ def windows(tmp_path_factory):
     wine = {
         "WINEPREFIX": str(directory / "wine"),
         "WINEDEBUG": "-all",
-        "WINEDLLOVERRIDES": "mscoree,mshtml,winedbg.exe=;ucrtbase=n,b",
+        # Wine 8 aborts on an answer of WMI (wbemprox). Python's module `platform` does not need one.
+        "WINEDLLOVERRIDES": "mscoree,mshtml,winedbg.exe,wbemprox=;ucrtbase=n,b",
         "LC_ALL": "C.UTF-8",
         "TZ": "America/New_York",
     }
