@@ -156,7 +156,10 @@ def test_two_damaged_survivors_are_backed_up_and_their_dead_member_is_replaced(
         saved = backup.result()
         assert 0 == saved.returncode, saved
         # The backup may have ended before both survivors were killed.
-        wait_for(lambda: (report := report_of(first)) and not report.blind, "a survivor knows its cluster again")
+        wait_for(
+            lambda: all(report and not report.blind for report in map(report_of, (first, second))),
+            "both survivors know their cluster again",
+        )
         try:
             replaced = run_command("replace", str(dead_id), "-c", str(dead.directory / "conf"))
             assert 0 == replaced.returncode, replaced
