@@ -244,6 +244,7 @@ def test_the_checksum_of_a_proof_serves_the_replicas_if_the_files_are_a_whole_pe
 
 @pytest.mark.parametrize("seed", range(20))
 def test_the_checksum_of_blocks_is_that_of_their_last_undeleted_values(seed, monkeypatch):
+    monkeypatch.setattr(visible_points, "_DELETION_BATCH_ROWS", 3)
     monkeypatch.setattr(visible_points, "_BATCH_CELLS", 20)
     monkeypatch.setattr(visible_points, "_SPARSE_BATCH_POINTS", 20)
     monkeypatch.setattr(visible_points, "_COMPARED_POINTS", 10)
@@ -267,6 +268,14 @@ def test_the_checksum_of_blocks_is_that_of_their_last_undeleted_values(seed, mon
         blocks.append((rows_of(random.choice([block, sparse_block])("root.sg", rows).block), len(deletions)))
     one_by_one = [device_rows([(device, time, {key: value})]) for (device, key, time), value in points.items()]
     assert sum_of(map(checksum_of, one_by_one)) == visible_points.checksum_of_blocks(blocks, deletions)
+
+
+def test_a_deletion_spares_a_device_that_lies_between_those_that_it_affects():
+    devices = ("root.sg.a.motor", "root.sg.b.pump", "root.sg.c.motor")
+    rows = [(device, time, {("v", D): 1.5}) for device in devices for time in (1, 2)]
+    left = device_rows([row for row in rows if row[0] == "root.sg.b.pump" or row[1] == 2])
+    deletions = [Deletion(1, "root.sg.*.motor.v", 1)]
+    assert checksum_of(left) == visible_points.checksum_of_blocks([(device_rows(rows), 0)], deletions)
 
 
 @pytest.mark.parametrize(("times", "is_compared"), [([1, 2], False), ([1, 2, 1], True)])
