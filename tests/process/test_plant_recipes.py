@@ -52,7 +52,10 @@ def set_up(nodes):
         node.receive(first.home / node.address, to="iotdb")
         node.follow("guide/set-up.md", "On each other machine")
     first.follow("guide/set-up.md", "On any machine: check")
-    assert all(node.shell("iotdb-cluster set-cluster-id").startswith("nothing to do") for node in nodes)
+    for node in nodes:
+        # The `init` of 0.12.0 writes no id, so its guide has this command.
+        said = node.shell("iotdb-cluster set-cluster-id")
+        assert (node.release is None) == said.startswith("nothing to do"), said
 
 
 def set_up_alarms(first, server):

@@ -5,6 +5,7 @@ from iotdb_cluster.server.query.selection import Catalog, Unmatched
 from iotdb_cluster.sql.expressions import Path, paths_in
 from iotdb_cluster.sql.tree import Query
 from iotdb_cluster.types.paths import node_of, series_path
+from iotdb_cluster.types.patterns import BELOW
 
 MOST_UNMATCHED = 10
 """The most names and paths of one statement that are looked up in the schema."""
@@ -14,6 +15,7 @@ def unmatched_in(query: Query, catalog: Catalog) -> tuple[Unmatched, ...]:
     """Find the names in any clause that match below no path of FROM, and the paths of FROM that give no column.
 
     A single pattern without a match does not count, because devices may well differ in their measurements.
+    `FROM root.plant, root.plant.**` asks for the devices at and below one path, so a match of either is enough.
     At most `MOST_UNMATCHED` are returned, beginning with the names.
     """
     aliases = {node_of(item.alias) for item in query.items if item.alias is not None}
@@ -27,6 +29,9 @@ def unmatched_in(query: Query, catalog: Catalog) -> tuple[Unmatched, ...]:
     missing = [name for name in names if not any(catalog[pattern] for pattern in patterns_of[name])]
     found = [Unmatched.of_name(*patterns_of[name])._replace(is_alias=name in aliases) for name in missing]
     if matching := [name for name in selected if name not in missing]:
-        of_prefixes = [tuple([series_path(prefix, name) for name in matching]) for prefix in query.prefixes]
-        found += [Unmatched(own, is_series_name=False) for own in of_prefixes if not any(map(catalog.get, own))]
+        by_path: dict[str, list[str]] = {}
+        for prefix in query.prefixes:
+            by_path.setdefault(prefix.removesuffix(BELOW), []).extend(series_path(prefix, name) for name in matching)
+        empty = [own for own in by_path.values() if not any(map(catalog.get, own))]
+        found += [Unmatched(tuple(own), is_series_name=False) for own in empty]
     return tuple(sorted(found, key=lambda each: not each.is_series_name)[:MOST_UNMATCHED])
