@@ -85,6 +85,20 @@ def test_bands_with_different_rows_are_joined(wide):
     assert [LEAST_TIME, *range(1, 6), *range(8, 20)] == [time for time, _ in read_all(wide.store, f"{DEVICE}.s11")]
 
 
+@pytest.mark.parametrize("piece_cells", [32, 10_000], ids=["by bands", "whole rows"])
+@pytest.mark.parametrize("deletion", [lambda path: DeletePlan(5, path), DeleteTimeseriesPlan], ids=["points", "series"])
+def test_a_merge_drops_a_row_whose_only_value_is_deleted(bench_over, piece_cells, deletion):
+    """Readers take each stored row to have a value, so they would return this one with empty cells."""
+    bench = bench_over(**WIDE | {"piece_cells": piece_cells})
+    bench.device(DEVICE, **dict.fromkeys(NAMES, D))
+    bench.write(tablet(DEVICE, {"s00": (D, [0.5])}, [0]))
+    flush_rows(bench, range(1, 10))
+    bench.write(deletion(f"{DEVICE}.s00"))
+    flush_rows(bench, range(10, 20), names=NAMES[1:])
+    assert bench.compact()
+    assert [(1, 19)] == [(file.min_time, file.rows) for file in bench.store.files.data_files()]
+
+
 def test_a_merge_of_wide_files_converts_widened_series(bench_over):
     bench = bench_over(**WIDE)
     bench.device(DEVICE, **dict.fromkeys(NAMES, I))

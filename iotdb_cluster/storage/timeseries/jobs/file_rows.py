@@ -257,7 +257,8 @@ class WideMerge:
             found.append(joined(parts))
         for reader, _ in overlapping:
             self.opened.forget(reader.file.directory_path)
-        return _side_by_side(found)
+        # A band that no deletion affects keeps even the rows whose only values were deleted in another band.
+        return _side_by_side(found).with_values()
 
     def _read(self, reader: FileReader, row_group: int, band: Sequence[ColumnKey], first: Key, last: Key) -> DeviceRows:
         rows = rows_between(reader.rows(row_group, self.with_former_keys(band)), first, last)
