@@ -84,15 +84,16 @@ def test_a_user_with_few_rights_learns_the_positions_of_refused_rows(trio, serve
 
 
 @pytest.mark.long
-def test_an_import_and_a_merge_write_to_the_leaders(trio, server, path, groups_of_requests, tmp_path):
+def test_an_import_and_an_overwriting_merge_write_to_the_leaders(trio, server, path, groups_of_requests, tmp_path):
     rows = table().set_column(0, "time", [1_700_000_000_000 + np.arange(ROWS)])
     csv.write_csv(rows, tmp_path / "rows.csv")
     server.run("import", tmp_path / "rows.csv", "--prefix", path, "--device-column", "device")
     assert each_leader_alone(trio) == sorted(groups_of_requests)
 
     server.run("backup", tmp_path / "backup")
-    server.sql(f"DELETE FROM {path}.*.v")
+    with Session(server.address) as session:
+        session.insert_table(rows.set_column(2, "v", [np.zeros(ROWS)]), prefix=path)
     groups_of_requests.clear()
-    server.run("restore", tmp_path / "backup", "--merge", "--database", path)
+    server.run("restore", tmp_path / "backup", "--merge", "--overwrite", "--database", path)
     assert each_leader_alone(trio) == sorted(groups_of_requests)
     assert rows["v"].to_pylist() == values_in(server, path)
