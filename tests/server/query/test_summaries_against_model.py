@@ -45,6 +45,15 @@ class SummarizedWorld(ScannedWorld):
             self.begin_flush()
             self.finish_job()
         self.summarize()
+        # A few seeds give too few files for a summary.
+        while not self.summary_paths():
+            assert len(self.log) < 200, "no summary is written"
+            self.tablet()
+            self.begin_flush()
+            self.summarize()
+
+    def summary_paths(self):
+        return sorted(path for path in self.disk.files if "/summaries/" in path)
 
     def finish_job(self):
         while self.job is not None:
@@ -59,8 +68,7 @@ class SummarizedWorld(ScannedWorld):
             write_next_summary(self.store)
 
     def damage_summary(self):
-        paths = sorted(path for path in self.disk.files if "/summaries/" in path)
-        if paths:
+        if paths := self.summary_paths():
             data = self.disk.files[self.random.choice(paths)]
             data[self.random.randrange(len(data))] ^= 1 << self.random.randrange(8)
 
