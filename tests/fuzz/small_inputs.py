@@ -52,11 +52,11 @@ def parquet_empty_cells(directory):
 
 
 def zip_member_in_bzip2(directory):
-    """`zipfile` unpacks all that it has read of such a member at once, so the limit on memory refuses it first."""
+    """The limit on size refuses it, or that on memory if this Python's `zipfile` unpacks such a member at once."""
     with zipfile.ZipFile(directory / "file", "w", zipfile.ZIP_BZIP2) as archive, archive.open("a", "w") as member:
         for _ in range(MEMORY_MB):
             member.write(bytes(1 << 20))
-    with pytest.raises(ValueRefused, match=r"needs more than \d+ MB of memory to unpack; unpack it first"):
+    with pytest.raises(ValueRefused, match=r"(more than 9.5 MB|MB of memory to unpack); unpack it first"):
         inputs_of("file", directory / "file", Spool(directory, 10**7, lambda done: None), "")
 
 
