@@ -32,7 +32,7 @@ COMMITS = {
     10: "628aa2e3",
     11: "5cfbe184",
     12: "7ee0386d",
-    13: "8faa9d0d",
+    13: "6c27b37e",
 }
 """The last release of each format. A new format adds its commit, then runs `make_fixtures`.
 
