@@ -19,6 +19,7 @@ from iotdb_cluster.types.formats import (
     FORMAT_11,
     FORMAT_12,
     FORMAT_13,
+    FORMAT_14,
 )
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.identity import EntryId, LogIndex, Term
@@ -91,6 +92,7 @@ class EntryKind(IntEnum):
     PLAN_11 = 75
     PLAN_12 = 76
     PLAN_13 = 77
+    PLAN_14 = 78
 
 
 PLAN_FORMATS: Mapping[int, int] = {
@@ -106,6 +108,7 @@ PLAN_FORMATS: Mapping[int, int] = {
     EntryKind.PLAN_11: FORMAT_11,
     EntryKind.PLAN_12: FORMAT_12,
     EntryKind.PLAN_13: FORMAT_13,
+    EntryKind.PLAN_14: FORMAT_14,
 }
 """The format whose rules apply to a plan (a logged change of data or schema), by the kind of its entry.
 

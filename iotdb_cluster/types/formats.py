@@ -23,10 +23,11 @@ FORMAT_10 = 10
 FORMAT_11 = 11
 FORMAT_12 = 12
 FORMAT_13 = 13
+FORMAT_14 = 14
 
 MINIMUM_FORMAT = FORMAT_12
 """The oldest format in which a cluster serves clients: that of the previous release. Older data is still read."""
-NEWEST_FORMAT = FORMAT_13
+NEWEST_FORMAT = FORMAT_14
 
 FIRST_RELEASES: Mapping[int, str] = {
     FORMAT_3: "0.2.0",
@@ -40,6 +41,7 @@ FIRST_RELEASES: Mapping[int, str] = {
     FORMAT_11: "0.11.0",
     FORMAT_12: "0.12.0",
     FORMAT_13: "0.13.0",
+    FORMAT_14: "0.14.0",
 }
 """The first release that reads each format."""
 
