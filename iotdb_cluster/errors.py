@@ -141,6 +141,12 @@ class BelowSeries(PathExists):
 
     kind = ErrorKind.BELOW_SERIES
 
+    @classmethod
+    def of(cls, device: str, series: str) -> BelowSeries:
+        error = cls(f"device {device}: lies below the series {series}")
+        error.series_above = series
+        return error
+
 
 class AliasExists(PathExists):
     """Another series of the device has this name or alias."""

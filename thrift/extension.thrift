@@ -472,10 +472,10 @@ service DataExtension extends cluster.TSDataService {
   /**
    * Everything a member has applied of its group, up to entry `atLeast` or further, for a member whose files are damaged:
    * the bytes of `sendSnapshot`, whose files may be read by `readFile`. From format 5 on, `committed` is what the caller
-   * has committed. The member commits that, too, because it may have no leader without the caller. With `isPaged`, a
-   * cluster of format 9 leaves the files out, and the caller asks for them by `listPeriods`.
+   * has committed. The member commits that, too, because it may have no leader without the caller. The response
+   * leaves the files out, and the caller asks for them by `listPeriods`.
    */
-  binary offerStore(1: cluster.Node header, 2: i64 atLeast, 3: CommittedHistory committed, 4: bool isPaged)
+  binary offerStore(1: cluster.Node header, 2: i64 atLeast, 3: CommittedHistory committed)
 
   /** From format 9 on: a page of the periods of an offer, with their checksums or files (payloads.md). */
   binary listPeriods(1: binary request)
@@ -509,8 +509,7 @@ struct QueryAnswer {
   3: optional list<string> types
   /** if `answer` is an error that has a kind, such as 103 for the time limit of queries */
   4: optional i32 errorKind
-  /** set only by nodes up to release 0.12.0; later ones refuse a name without a match, or warn of it */
-  5: optional list<list<string>> unmatched
+  // Field 5 is retired.
 }
 
 /** Rows of many devices by column, with typed values. Rows of one device keep their order within a block only. */
@@ -697,12 +696,10 @@ service ClientExtension extends rpc.TSIService {
   DevicesAnswer listDevices(1: i64 sessionId, 2: string pattern)
 
   /**
-   * From format 5 on: rows of the first device and of some others. The node keeps nothing open. The client asks again for
+   * Rows of the first device and of some others. The node keeps nothing open. The client asks again for
    * the devices that were not read, and first for the last one of the page if that has a time to resume at.
+   * The scan may have a condition, a limit or an aggregation (payloads.md).
    */
-  ScanAnswer scanDevices(1: i64 sessionId, 2: DeviceScan scan)
-
-  // Like scanDevices, but from format 7 on the scan may have a condition, a limit or an aggregation (payloads.md).
   ScanAnswer queryDevices(1: i64 sessionId, 2: binary scan)
 
   /**
@@ -710,8 +707,7 @@ service ClientExtension extends rpc.TSIService {
    * docs/internals/wire/payloads.md has the bytes.
    */
   PipeAnswer pipeView(1: i64 sessionId, 2: string database, 3: string name, 4: bool creates)
-  /** readsNotes is always true. Only nodes of 0.12.0 look at it. */
-  PipeAnswer pipeStep(1: i64 sessionId, 2: binary step, 3: bool readsNotes)
+  PipeAnswer pipeStep(1: i64 sessionId, 2: binary step)
   PipeAnswer pipeSchema(1: i64 sessionId, 2: binary database, 3: binary knownDigest)
   PipeAnswer pipeTallies(1: i64 sessionId, 2: binary request)
   PipeAnswer pipeSeries(1: i64 sessionId, 2: binary sender, 3: binary schema)
@@ -720,7 +716,7 @@ service ClientExtension extends rpc.TSIService {
 
   /**
    * For backup, restore and publish. Each one may be repeated. services/backups.py says who may call them.
-   * `bucket` and `groupLimit` are for spread databases, and may be absent. `isPaged` is as in `offerStore`.
+   * `bucket` and `groupLimit` are for spread databases, and may be absent.
    */
   CatalogAnswer backupCatalog(1: i64 sessionId)
   OfferAnswer backupOffer(1: i64 sessionId, 2: string database, 3: i32 preferredNode, 4: i32 bucket, 5: bool isPaged)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.names import current_path_text, v2020_path_text
-from iotdb_cluster.types.dialect import NOT_CHOSEN, SQL, ClientProtocol, SqlDialect
+from iotdb_cluster.types.dialect import SQL, ClientProtocol, SqlDialect
 from iotdb_cluster.types.paths import ROOT, nodes_of
 from iotdb_cluster.types.patterns import Pattern, is_wildcard
 
@@ -148,7 +148,7 @@ CURRENT_0_13 = replace(CURRENT, columns_of=ClientProtocol.V0_13)
 RULES: dict[str, Rules] = {SqlDialect.V2020: V2020, SqlDialect.CURRENT: CURRENT}
 """The rules by the name of their dialect."""
 
-_RULES_ON_WIRE = {**RULES, SqlDialect.CURRENT.on_wire: CURRENT, NOT_CHOSEN: V2020}
+_RULES_ON_WIRE = {**RULES, SqlDialect.CURRENT.on_wire: CURRENT}
 """The rules by the names that logins have."""
 
 

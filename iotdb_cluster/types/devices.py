@@ -166,10 +166,7 @@ class DeviceScan:
     be missing.
     """
     takes_sparse_pages: bool = False
-    """True if a page whose cells would be mostly empty may list only its points, and then hold many more rows.
-
-    Between nodes, this needs `Feature.SPARSE_PAGES`.
-    """
+    """True if a page whose cells would be mostly empty may list only its points, and then hold many more rows."""
 
     def of_devices(self, positions: Sequence[int]) -> DeviceScan:
         """Return the same scan for only the devices at these ascending positions in `devices`.

@@ -7,9 +7,6 @@ SQL = "sql"
 
 Clients of IoTDB 0.10 send none.
 """
-# Delete when the minimum format is 13.
-NOT_CHOSEN = "default"
-"""The value for `SQL` that our clients up to release 0.12.0 send if their user has chosen no dialect. It means 2020."""
 WAIT_MAX = "wait_max_ms"
 """The key by which our client says how long an overloaded node may let a request wait."""
 NODE_FORMAT = "newest_format"
@@ -27,7 +24,7 @@ GUARDED = "guarded"
 ENDS_WITH_PASSWORD = "ends_with_password"
 """The key with which a gateway asks the node to end the session when its password changes.
 
-Each HTTP request stands for a login, but the gateway reuses its sessions. Nodes of format 12 ignore this key.
+Each HTTP request stands for a login, but the gateway reuses its sessions.
 """
 REMOTE_CLIENT = "remote_client"
 """The key with which a gateway or the PostgreSQL port says that its own client is on another machine.
@@ -49,7 +46,7 @@ class SqlDialect(StrEnum):
     def on_wire(self) -> str:
         """The name of this dialect as a client sends it at login, in the option "sql".
 
-        The current dialect is sent as "today", because nodes up to release 0.12.0 take any other name for 2020.
+        The current dialect is sent as "today", because an outdated node would take any other name for 2020.
         """
         return "today" if self is SqlDialect.CURRENT else self.value
 

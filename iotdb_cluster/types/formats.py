@@ -25,7 +25,7 @@ FORMAT_12 = 12
 FORMAT_13 = 13
 FORMAT_14 = 14
 
-MINIMUM_FORMAT = FORMAT_12
+MINIMUM_FORMAT = FORMAT_13
 """The oldest format in which a cluster serves clients: that of the previous release. Older data is still read."""
 NEWEST_FORMAT = FORMAT_14
 
@@ -89,18 +89,6 @@ class Feature(Enum):
     ORDERED_REPLACEMENTS = FORMAT_12, "records that say whether a person has ordered a replacement"
 
     OWNER_SECRET = FORMAT_13, "the demand for a secret by nodes that have no cluster_secret"
-
-    NAMED_SERIES_ABOVE = FORMAT_13, "refused rows that name the series below which their device would lie"
-
-    SPARSE_PAGES = FORMAT_13, "pages of scans and rows of pipes that list only their points"
-    DOUBLE_ROWS = FORMAT_13, "rows of texts whose whole numbers create DOUBLE series"
-    SPARSE_TEXTS = FORMAT_13, "sparse blocks of texts that the leader converts"
-
-    WATCHES = FORMAT_13, "renames, and other changes that depend on the stored values,"
-
-    LISTED_DELETES = FORMAT_13, "deletions with a condition on values"
-
-    RUN_INDEXES = FORMAT_13, "results of continuous queries that name the index at which their run began"
     RUN_CHANGES = FORMAT_13, "records of the points that were lost or restored during a run of a continuous query"
     PARTIAL_REFILLS = FORMAT_13, "losses of continuous queries that a merge withdraws only in part"
 

@@ -43,7 +43,7 @@ class Introduction:
     is_disk_low: bool | None = None
     """True if less than twice `disk_reserve_mb` is free, so expired points must not be kept for continuous queries.
 
-    A node of 0.12.0 sends None until it has applied its meta log. (Delete when the minimum format is 13.)
+    Only a response has it.
     """
     refusal: str | None = None
     """Why the caller is refused."""

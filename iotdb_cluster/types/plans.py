@@ -97,7 +97,7 @@ class InsertPlan:
     measurements: tuple[str | None, ...]
     values: tuple[str | None, ...]
     prefers_double: bool = False
-    """True if a whole number creates a DOUBLE series, as in the current dialect. It needs `Feature.DOUBLE_ROWS`."""
+    """True if a whole number creates a DOUBLE series, as in the current dialect."""
 
 
 @value

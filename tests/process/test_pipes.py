@@ -86,9 +86,9 @@ def test_a_sender_waits_until_the_release_before_pipes_is_upgraded(cluster_of, t
         with site_of(cluster_of(1), SOURCE) as edge:
             edge.put("press.bar", [1])
             said = Command(tmp_path, pipe_line(machine.address, edge.nodes, "--once")).ends_with(1)
-            assert (True, True) == ("at the edge: " in said, "needs nodes of release 0.12.0" in said), said
+            assert (True, True) == ("at the edge: " in said, "needs nodes of release 0.13.0" in said), said
             with sending(tmp_path, pipe_line(edge.nodes, machine.address)) as sender:
-                sender.wait_for("needs nodes of release 0.12.0")
+                sender.wait_for("needs nodes of release 0.13.0")
                 machine.stop()
                 machine.start(Release(PROJECT, NEWEST_FORMAT), [machine])
                 edge.wait_until_delivered()

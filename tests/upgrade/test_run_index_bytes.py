@@ -5,12 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.cluster.datagroup.planning import Prepared
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, Manifest, unframed
-from iotdb_cluster.types.entries import PLAN_KINDS
-from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, RefuseEarlierRunsPlan
+from iotdb_cluster.types.plans import BlockPlan, RefuseEarlierRunsPlan
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.write_rules import RESULT_WRITES, writes_of_run
 from tests.storage.timeseries.timeseries_model import block
@@ -42,20 +40,6 @@ def test_a_block_of_results(rules, data):
 def test_the_index_of_a_block_is_above_zero():
     with pytest.raises(MalformedInput, match="above 0"):
         decode_plan(bytes.fromhex(WITH_INDEX.replace("0000000000000007", "0000000000000000")))
-
-
-@pytest.mark.parametrize(
-    ("plan", "expected"),
-    [
-        (result(RESULT_WRITES), 12),
-        (result(writes_of_run(7)), 13),
-        (BlockListPlan("root.a", (result(writes_of_run(7)).block,)), 13),
-        (RefuseEarlierRunsPlan("root.a", 7), 13),
-    ],
-)
-def test_the_entry_names_its_format_even_if_the_meta_log_of_the_leader_lags(plan, expected):
-    prepared = Prepared(1_000, PLAN_KINDS[12])
-    assert PLAN_KINDS[expected] == prepared.payloads[prepared.add(plan)].kind
 
 
 @pytest.mark.parametrize(("index", "keys"), [(0, {}), (7, {"least_run_index": 7})])

@@ -26,7 +26,6 @@ from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, rows_by_
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, NUMBERS, Values, blank, native
 from iotdb_cluster.storage.columns.widening import check_no_wider
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import path_above, series_path
 from iotdb_cluster.types.patterns import BELOW, Pattern
@@ -135,7 +134,6 @@ class Merger:
         """The chosen measurements of each device, by the device's path in the live database, not in the backup."""
         self._live_types: dict[str, SeriesTypes] = {}
         self._counts = MergeCounts()
-        self._has_watches = supports(live.state().format, Feature.WATCHES)
         self._has_refusals = False
         """True if the cluster has refused points as expired during the merge.
 
@@ -255,9 +253,7 @@ class Merger:
         counts, options = self._counts, self._options
         missing, differing = self._compare(rows)
         counts.equal += rows.points - missing.points - differing.points
-        # Delete when the minimum format is 13: the test for watches.
-        is_watched = self._has_watches and not options.is_dry_run
-        counts.written += self._write_missing(missing) if is_watched else self._write(missing)
+        counts.written += missing.points if options.is_dry_run else self._write_missing(missing)
         if options.overwrites:
             counts.overwritten += self._write(differing)
         else:

@@ -20,11 +20,10 @@ from iotdb_cluster.apps.mqtt.units import SeriesUnits
 from iotdb_cluster.apps.mqtt.values import Point, Series, points_of, type_of
 from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.client.internal_session import InternalSession
-from iotdb_cluster.errors import ClusterError, PathExists, RequestError, StatusCode
+from iotdb_cluster.errors import BelowSeries, ClusterError, PathExists, RequestError, StatusCode
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.storage.columns.values import fitting, rounding_error
 from iotdb_cluster.storage.timeseries.schema.shapes import wrong_type
-from iotdb_cluster.types.messages.old_wording import below_series
 from iotdb_cluster.types.messages.wording import printable
 from iotdb_cluster.types.paths import node_of, nodes_of, series_path, stored_path
 from iotdb_cluster.types.precision import Precision
@@ -145,7 +144,7 @@ class PrintingSink:
         path = series_path(point.device, point.name)
         for above in _paths_above(path):
             if above in self._types:
-                return below_series(point.device, above)
+                return BelowSeries.of(point.device, above)
         if path in self._inner_paths:
             return PathExists(f"series {path}: the path has series below it or is a database")
         return None

@@ -2,14 +2,12 @@
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from itertools import islice
 from typing import Any
 
 import numpy as np
 
 from iotdb_cluster.apps.mqtt.values import Point
-from iotdb_cluster.client.connections.statuses import NodeTooOld
 from iotdb_cluster.client.internal_session import TransferSession
 from iotdb_cluster.client.tables.blocks import TableBlock
 from iotdb_cluster.errors import RequestError
@@ -34,10 +32,8 @@ class SubscriberSession(TransferSession):
         """Propose a unit for each of some paths, and return the units of those series that exist."""
         found: dict[str, str] = {}
         remaining = iter(claims.items())
-        # Delete when the minimum format is 13: nodes of release 0.12 lack the call.
-        with suppress(NodeTooOld):
-            while some := dict(islice(remaining, UNIT_CLAIMS_MAX)):
-                found |= self._call("claimUnits", lambda at: (at, some), check_answer=lambda answer: None)
+        while some := dict(islice(remaining, UNIT_CLAIMS_MAX)):
+            found |= self._call("claimUnits", lambda at: (at, some), check_answer=lambda answer: None)
         return found
 
     def probe(self, points: Sequence[Point]) -> dict[int, RequestError]:

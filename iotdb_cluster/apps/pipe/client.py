@@ -19,7 +19,7 @@ from iotdb_cluster.protocol.payloads import pipes as codec
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, read_all
 from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
 from iotdb_cluster.storage.columns.sparse import SparseColumns
-from iotdb_cluster.types.formats import MINIMUM_FORMAT, Feature, supports
+from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.pipes import (
     SCOPES_MAX,
@@ -47,10 +47,6 @@ _CELL_BYTES = 9
 _REPETITIONS = 4
 _CA_FLAG = "--ca-file"
 _DEVICES_OF_CALL = 20_000
-
-
-class SparseRowsUnknown(Exception):
-    """A node of the centre cannot read rows in sparse form. Delete when the minimum format is 13."""
 
 
 class _Response(NamedTuple):
@@ -103,8 +99,7 @@ class PipeClient(InternalSession):
         return self._seen(self._ask("pipeView", self.database.path, name, creates))
 
     def step(self, step: PipeStep) -> PipeView:
-        reads_notes = True  # A node of 0.12.0 asks for this. Delete when the minimum format is 13.
-        return self._seen(self._ask("pipeStep", step.encode(), reads_notes))
+        return self._seen(self._ask("pipeStep", step.encode()))
 
     # -- reading -------------------------------------------------------------------------------------------------------
 
@@ -193,15 +188,9 @@ class PipeClient(InternalSession):
         for route in dict.fromkeys(routes):
             yield route, rows.where(np.array([of_device is route for of_device in routes]).repeat(rows.counts))
 
-    def write_rows(
-        self, fencing_token: bytes, packed: bytes, route: Route | None = None, *, is_sparse: bool = False
-    ) -> int:
-        """Write packed rows, and return how many of their points were refused as expired.
-
-        If they have the sparse form and the node cannot read that, nothing is sent, and `SparseRowsUnknown` is raised.
-        """
-        arguments = self._sender(fencing_token), packed
-        body = self._ask_once(route or self.default_route, "pipeRows", arguments, is_sparse=is_sparse).body
+    def write_rows(self, fencing_token: bytes, packed: bytes, route: Route | None = None) -> int:
+        """Write packed rows, and return how many of their points were refused as expired."""
+        body = self._ask_once(route or self.default_route, "pipeRows", (self._sender(fencing_token), packed)).body
         return read_all(PayloadReader.i64, "expired points", body)
 
     def remove(self, fencing_token: bytes, removals: Sequence[Removal]) -> None:
@@ -243,17 +232,13 @@ class PipeClient(InternalSession):
                 return self._ask_once(failover, method, arguments)
         return self._ask_once(failover, method, arguments)
 
-    def _ask_once(
-        self, failover: Route, method: str, arguments: Sequence[str | bytes | bool], *, is_sparse: bool = False
-    ) -> _Response:
+    def _ask_once(self, failover: Route, method: str, arguments: Sequence[str | bytes | bool]) -> _Response:
         def attempt(login: Login, timeout_ms: int) -> _Response:
             if (login.node_format or 0) < MINIMUM_FORMAT:
                 raise node_too_old(f"the node at {login.client.name} runs an earlier release")
             if login is not self._last_logins.get(failover):
                 self._last_logins[failover] = login
                 self.login_count += 1
-            if is_sparse and not supports(login.node_format or 0, Feature.SPARSE_PAGES):
-                raise SparseRowsUnknown
             begun_s = self.pace.timer.now_s()
             answer = login.client.call(method, (login.session_id, *arguments), timeout_ms)
             body = bytes(answer.body or b"")

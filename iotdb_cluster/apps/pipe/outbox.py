@@ -6,7 +6,7 @@ from datetime import UTC
 
 import numpy as np
 
-from iotdb_cluster.apps.pipe.client import PipeClient, SparseRowsUnknown
+from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.apps.pipe.saved_values import SavedValues
 from iotdb_cluster.apps.pipe.schema_differences import series_text
 from iotdb_cluster.client.internal_session import Route
@@ -107,17 +107,13 @@ class Outbox:
         self._points = 0
         self._size_bytes = 0
         for route, share in shares:
-            self._send_share(share, route, is_sparse=isinstance(share.columns, SparseColumns))
+            self._send_share(share, route)
 
-    def _send_share(self, rows: DeviceRows, route: Route | None, *, is_sparse: bool) -> None:
+    def _send_share(self, rows: DeviceRows, route: Route | None) -> None:
         pace = self._centre.pace
-        for part, packed in self._requests_of(rows, is_sparse=is_sparse):
+        for part, packed in self._requests_of(rows):
             begun_s = pace.timer.now_s()
-            try:
-                expired = self._write(part, packed, route, is_sparse=is_sparse)
-            except SparseRowsUnknown:
-                self._send_share(part, route, is_sparse=False)
-                continue
+            expired = self._write(part, packed, route)
             pace.after_write(part.points, begun_s)
             self._counts.points += part.points - expired
             self._counts.expired_points += expired
@@ -125,9 +121,9 @@ class Outbox:
                 self._note_too_old(part)  # The centre does not tell which of these rows it has refused.
             self._after_request()
 
-    def _write(self, rows: DeviceRows, packed: bytes, route: Route | None, *, is_sparse: bool) -> int:
+    def _write(self, rows: DeviceRows, packed: bytes, route: Route | None) -> int:
         try:
-            return self._centre.write_rows(self._fencing_token, packed, route, is_sparse=is_sparse)
+            return self._centre.write_rows(self._fencing_token, packed, route)
         except RequestError as error:
             # A frame or an entry that is too large has no code of its own. The row stays pending, so a wrong guess
             # costs nothing.
@@ -178,13 +174,14 @@ class Outbox:
             known = self.too_old.get(device, MarkedSpan(first, last))
             self.too_old[device] = MarkedSpan(min(first, known.first), max(last, known.last))
 
-    def _requests_of(self, rows: DeviceRows, *, is_sparse: bool) -> Iterator[tuple[DeviceRows, bytes]]:
+    def _requests_of(self, rows: DeviceRows) -> Iterator[tuple[DeviceRows, bytes]]:
         """Split rows into requests, and yield the rows and the packed bytes of each.
 
         Each request gets the size that the link allows at the moment when it is made.
         """
         low = 0
         points = rows.points
+        is_sparse = isinstance(rows.columns, SparseColumns)
         pack = pack_sparse_rows if is_sparse else pack_rows
         # In sparse form, the limits on the points and bytes of a request are the stricter ones.
         most_rows = CELLS_MAX if is_sparse else CELLS_MAX // len(rows.columns)

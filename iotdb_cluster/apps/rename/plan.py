@@ -11,7 +11,6 @@ from iotdb_cluster.apps.rename.stages import SeriesPair, Stage, is_label, paths_
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.paths import (
     check_device,
     check_series,
@@ -51,7 +50,6 @@ class RenamePlan:
         self.old, self.new = old, new
         self._calls = calls
         self.state = state = calls.state()
-        state.require(Feature.WATCHES)
         self.notes: list[str] = []
         """What the user should know before the rename."""
         self.refusals: list[str] = []

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from typing import NamedTuple
 
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
-from iotdb_cluster.types.messages.old_wording import QUERY_KILLED
+from iotdb_cluster.types.messages.stopped_queries import QUERY_KILLED
 from iotdb_cluster.types.processes.sql_process import STATEMENT_MAX_CHARACTERS, PortQuery, QueryRequest
 
 ACTIVE = "active"

@@ -21,7 +21,6 @@ from iotdb_cluster.storage.columns.scan_progress import ScanProgress
 from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns, cells_of
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import check_device, stored_nodes, stored_path
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
@@ -123,27 +122,20 @@ class DeviceCalls:
         self, scan: DeviceScan, note_version: Callable[[int | None], None] = lambda version: None
     ) -> Iterator[DeviceBlock]:
         def ask(request: DeviceScan) -> Any:
-            answer = self._call("queryDevices", request)
+            answer = self._call("queryDevices", encode_scan(request))
             note_version(answer.ownVersion)
             return answer
 
         return _blocks(scan, ask)
 
-    def _call(self, method: str, argument: str | DeviceScan) -> Any:
+    def _call(self, method: str, argument: str | bytes) -> Any:
         def attempt(login: Login, timeout_ms: int) -> Any:
-            sent = _encoded_for(login, argument) if isinstance(argument, DeviceScan) else argument
-            answer = login.client.call(method, (login.session_id, sent), timeout_ms)
+            answer = login.client.call(method, (login.session_id, argument), timeout_ms)
             check(answer.status)
             return answer
 
         with self._turn:
             return self._logins.failover_for().run(attempt, repeatable=True, patient=True)
-
-
-def _encoded_for(login: Login, scan: DeviceScan) -> bytes:
-    if not supports(login.node_format or 0, Feature.SPARSE_PAGES):  # Delete when the minimum format is 13.
-        scan = replace(scan, takes_sparse_pages=False)
-    return encode_scan(scan)
 
 
 def _small_blocks(block: DeviceBlock, columns: SparseColumns) -> Iterator[DeviceBlock]:

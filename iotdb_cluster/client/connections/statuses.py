@@ -20,7 +20,7 @@ from iotdb_cluster.errors import (
     Unsupported,
 )
 from iotdb_cluster.types.formats import FIRST_RELEASES, MINIMUM_FORMAT
-from iotdb_cluster.types.messages.old_wording import QUERY_KILLED, QUERY_TIMEOUT, series_above_by_wording
+from iotdb_cluster.types.messages.stopped_queries import QUERY_KILLED, QUERY_TIMEOUT
 
 _KINDS: dict[int, type[RequestError]] = {
     kind.code: kind for kind in (DiskNearlyFull, NotReady, OutcomeUnknown, NoLeader, ReadOnly)
@@ -85,7 +85,7 @@ def error_of_rows(refused: Any) -> RequestError:
     error = error_of_status(refused.status) or MalformedInput("rows were refused without a reason")
     error.kind = _known_kind(refused.error_kind)
     if error.kind is ErrorKind.BELOW_SERIES:
-        error.series_above = refused.series_above or series_above_by_wording(error.message)
+        error.series_above = refused.series_above
     return error
 
 

@@ -22,7 +22,7 @@ from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.raft.events import Propose
 from iotdb_cluster.cluster.replication.waiting import Proposal, ProposalBatch
 from iotdb_cluster.pending import Pending
-from iotdb_cluster.types.formats import MINIMUM_FORMAT, Feature, supports
+from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.version import VERSION
 
@@ -67,17 +67,11 @@ def raise_format(meta: MetaGroupMember, introductions: Introductions, caught_up:
     A new cluster does not wait for such a node: it has no older release to go back to, and the cluster must be able to
     start with a majority. Nobody waits for the minimum format either, because no node can return with a release below
     it. So that entry names all members as its readers, even dead ones.
-
-    A member that does not know the leader's secret keeps the cluster at format 12. Later formats would lock it out as
-    soon as root has a password, which may happen at any moment, and the format cannot be lowered again.
     """
     state = meta.state
     nodes = frozenset(node.identifier for node in state.nodes)
     is_new = state.is_being_set_up and not state.databases
     number = min(map(introductions.newest_format_of, nodes)) if is_new or nodes <= caught_up else MINIMUM_FORMAT
-    has_common_secret = introductions.without_common_secret.isdisjoint(state.nodes)
-    if not has_common_secret and not supports(state.format, Feature.OWNER_SECRET):
-        number = min(number, Feature.OWNER_SECRET.first_format - 1)
     if number <= state.format:
         return False
     # An entry that is not applied yet may be this very change. It must not be proposed again in every turn.

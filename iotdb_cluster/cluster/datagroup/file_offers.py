@@ -79,13 +79,13 @@ class FileOffers:
         _, image = self._sender.offer_store(self._member)
         return encode_data_snapshot(image)
 
-    def offer_install(self, install: GroupStep, *, is_paged: bool = True) -> OfferedMove:
+    def offer_install(self, install: GroupStep) -> OfferedMove:
         """Let another member read the files of a move's install entry in this member's log. Any thread may call it.
 
-        The result and `is_paged` are as in `offer_move`, but `is_paged` is ignored if the entry names its files.
+        The result is as in `offer_move`, unless the entry names its files. Then it lists them all.
         """
         content = staged_content(self._member.store, install)
-        return self._offer_staged(install.move, content, is_paged=is_paged and not install.names_files)
+        return self._offer_staged(install.move, content, is_paged=not install.names_files)
 
     def _offer_staged(self, move: int, content: MoveContent | None, *, is_paged: bool) -> OfferedMove:
         store = self._member.store
@@ -110,11 +110,8 @@ class FileOffers:
         head = history.head(number, self._member.context.me, self._member.store.history.directory, widened)
         return OfferedMove(PAGED_OFFER + encode_record(head))
 
-    async def offer_move(
-        self, record: MoveRecord, deadline: Deadline, *, fenced: bool, is_paged: bool = True
-    ) -> OfferedMove:
-        """Let the caller read the files of a slot move, and describe them. With `is_paged`, the caller lists them by
-        `listPeriods`.
+    async def offer_move(self, record: MoveRecord, deadline: Deadline, *, fenced: bool) -> OfferedMove:
+        """Let the caller read the files of a slot move, and describe them. The caller lists them by `listPeriods`.
 
         A member of the target offers the files that it has pulled. A member of the source offers its data files. With
         `fenced`, they contain everything up to the fence of this move, which is the entry that stops writes to its
@@ -123,7 +120,7 @@ class FileOffers:
         member = self._member
         number, slots = record.move.number, record.move.slots
         if record.move.role_of(member.group) is Role.TARGET:
-            return self._offer_staged(number, member.store.moves.staging(number).content(), is_paged=is_paged)
+            return self._offer_staged(number, member.store.moves.staging(number).content(), is_paged=True)
         states = [member.slots.states.state_of(slot) for slot in slots]
         if fenced and not all(state.move == number and state.step is MoveStep.FENCE for state in states):
             raise Busy(f"the fence of move {number} is not applied here")
@@ -147,14 +144,7 @@ class FileOffers:
             offer = member.store.snapshots.offer_move(parts, is_final=fenced)
         finally:
             self._offering.release()
-        if is_paged:
-            return self._offer_pages(record.move, offer, widened_in(member.store.schema.widened, parts))
-        # A node of 0.12.0 asks for the whole list until it has applied its meta log.
-        # Delete when the minimum format is 13, with the parameter `is_paged` of the public methods.
-        member.moves.offer(record.move, offer.snapshot, None)
-        paths_here = {file.directory_path: file.path for file in offer.snapshot.files}
-        paths = tuple(paths_here[file.directory_path] for file in offer.content.files)
-        return OfferedMove(offer.content.encode(), paths)
+        return self._offer_pages(record.move, offer, widened_in(member.store.schema.widened, parts))
 
     def _offer_pages(self, move: Move, offer: MoveOffer, widened: WidenedSeries) -> OfferedMove:
         """Offer the files of a move so that the caller lists them in pages, with the checksums of their time ranges.

@@ -14,7 +14,6 @@ invariant: it can serve the files of each install in its log. Three rules protec
 """
 
 import hashlib
-from collections import Counter
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -23,7 +22,7 @@ from iotdb_cluster.cluster.raft.log import RaftLog
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.moves import GroupStep, install_in, read_step
 from iotdb_cluster.types.entries import Entry
-from iotdb_cluster.types.identity import EntryId, LogIndex, NodeId
+from iotdb_cluster.types.identity import EntryId, LogIndex
 
 
 def digest_of(install: GroupStep) -> bytes:
@@ -48,8 +47,6 @@ class LoggedInstalls:
     def __init__(self, log: RaftLog) -> None:
         self._log = log
         self._installs: tuple[LoggedInstall, ...] = ()
-        self._requests: Counter[NodeId | None] = Counter()
-        """How often each node has asked for the files of an install entry without naming the entry's digest."""
         self.add(log.entries(log.first_index, log.last_index))
 
     def __bool__(self) -> bool:
@@ -78,21 +75,13 @@ class LoggedInstalls:
         """The index of the last install at or before `index`; 0 if there is none."""
         return max((each.id.index for each in self._installs if each.id.index <= index), default=0)
 
-    def find(self, move: int, digest: bytes | None, caller: NodeId | None) -> GroupStep | None:
+    def find(self, move: int, digest: bytes | None) -> GroupStep | None:
         """Return the install entry of a move whose files a node asks for, or None if the log does not hold it.
 
-        A request without a digest gets the installs of the move in turn.
+        Any install of the move suits a caller that names no digest.
         """
-        steps = [each.step for each in self._installs if each.step.move == move]
-        if digest is not None:
-            return next((step for step in steps if digest_of(step) == digest), None)
-        if not steps:
-            return None
-        # A node of 0.12.0 names no digest until it has applied its meta log. It compares the files with those of its
-        # entry, and asks again if they differ. Any install suits the other callers, so the first one would do.
-        # Delete when the minimum format is 13.
-        self._requests[caller] += 1
-        return steps[(self._requests[caller] - 1) % len(steps)]
+        steps = (each.step for each in self._installs if each.step.move == move)
+        return next((step for step in steps if digest is None or digest_of(step) == digest), None)
 
 
 def last_install(entries: Iterable[Entry]) -> LogIndex:

@@ -199,7 +199,7 @@ class GroupMoveState:
         # If the fence was applied before the start, the files cover it.
         return self._fences.get(move, self._member.store.covered.index)
 
-    def offer(self, move: Move, snapshot: StoreSnapshot, history: OfferedHistory | None) -> Offer:
+    def offer(self, move: Move, snapshot: StoreSnapshot, history: OfferedHistory) -> Offer:
         """Offer the files of a move, at most until it is over. Raise `Busy` if it is over already. For any thread.
 
         Like any offer, it ends earlier if its files are not read for a while.

@@ -178,9 +178,7 @@ class Prepared:
                 f"{len(body)} bytes are too many for one entry of the log, which frame_max_mb limits to "
                 f"{self.entry_max_bytes}: send fewer rows at once"
             )
-        # The sender of such a plan has seen format 13, even if the meta log lags here.
-        kind = max(self.plan_kind, EntryKind.PLAN_13) if _is_of_format_13(plan) else self.plan_kind
-        self.payloads.append(Payload(kind, body))
+        self.payloads.append(Payload(self.plan_kind, body))
         self.plans.append(routed(self.slots, self.incarnations, plan))
         return len(self.payloads) - 1
 
@@ -497,18 +495,6 @@ def _with_named_series(plan: DeletePlan | DeleteTimeseriesPlan) -> Plan:
         Pattern.of_statement(plan.named.pattern)
         return plan
     return replace(plan, named=NamedSeries(plan.path, matches_below=True, by_alias=False))
-
-
-def _is_of_format_13(plan: Plan) -> bool:
-    if type(plan) is InsertPlan:
-        return plan.prefers_double
-    if type(plan) is DeleteTimeseriesPlan:
-        return bool(plan.watch)
-    if type(plan) is BlockPlan:
-        return plan.block.rules.run_index > 0
-    if type(plan) is BlockListPlan:
-        return any(block.rules.run_index for block in plan.blocks)
-    return type(plan) in (WatchPlan, WatchedBlockPlan, DeleteTimesPlan, RefuseEarlierRunsPlan)
 
 
 def _needs_room(plan: Plan) -> bool:

@@ -77,7 +77,7 @@ class MetaGroupMember(RaftMember):
         self._old_index = raft.log.last_index
         """The index at which the log ended when the node started. Applying the entries up to there is a replay."""
         old_entries = raft.log.entries(raft.log.snapshot.index + 1, self._old_index)
-        self._old_access_entries = [each for each in old_entries if each.kind in (EntryKind.ACCOUNT, EntryKind.FORMAT)]
+        self._old_account_entries = [each for each in old_entries if each.kind == EntryKind.ACCOUNT]
         self._heard_commit: LogIndex = 0
         self._leads_since_ms: int | None = None
         self._last_image: tuple[EntryId, bytes] | None = None
@@ -89,13 +89,13 @@ class MetaGroupMember(RaftMember):
             return self.raft.has_committed_own_term
         return 0 < self._heard_commit <= self.applied.index
 
-    def unreplayed_access_entries(self) -> list[Entry]:
-        """Return the changes of accounts and of the format that the log had at the start, and that are not applied yet.
+    def unreplayed_account_entries(self) -> list[Entry]:
+        """Return the changes of accounts that the log had at the start, and that are not applied yet.
 
         They may have taken effect before the start, because the saved commit index lags. Any thread may call this.
         """
         applied = self.applied.index
-        return [entry for entry in self._old_access_entries if entry.index > applied]
+        return [entry for entry in self._old_account_entries if entry.index > applied]
 
     def step_all(self, events: Sequence[Event], now_ms: int) -> None:
         """Process Raft events, after telling the Raft core whether the data groups need every node for their majority.

@@ -33,7 +33,6 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, D
 from iotdb_cluster.types.identity import EntryId, Node
 from iotdb_cluster.types.periods import PeriodSummary
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
-from iotdb_cluster.types.snapshots import DataSnapshot
 from iotdb_cluster.types.spans import MarkedSpan
 from iotdb_cluster.types.unknown_ranges import UnknownRange
 from iotdb_cluster.types.widening import NARROWER
@@ -51,7 +50,7 @@ class RemoteHistory:
 
     manifest: Manifest
     node: Node | None
-    """The node that offers the files. It is None after `of_manifest`, and if a snapshot lists no file and no page."""
+    """The node that offers the files. It is None after `of_manifest`."""
     directory: str
     number: int
     get_page: Callable[[PeriodsRequest], Awaitable[PeriodsPage]]
@@ -69,9 +68,9 @@ class RemoteHistory:
     def of(cls, snapshot: bytes, ask: Ask) -> RemoteHistory:
         """Decode the bytes of `sendSnapshot` or `offerStore`. Raise `MalformedInput`."""
         image = decode_data_snapshot(snapshot)
-        if not image.extension:
-            raise MalformedInput("a data snapshot without a manifest cannot be installed")
-        offer = cls.paged(image.extension, ask) if image.extension.startswith(PAGED_OFFER) else cls._whole(image)
+        if not image.extension.startswith(PAGED_OFFER):
+            raise MalformedInput("a data snapshot without the head of an offer cannot be installed")
+        offer = cls.paged(image.extension, ask)
         if offer.manifest.covered != EntryId(image.last_term, image.last_index):
             raise MalformedInput("a data snapshot ends at another entry than its manifest")
         return offer
@@ -107,19 +106,6 @@ class RemoteHistory:
             unknown=head.unknown,
             disputed=head.disputed,
         )
-
-    @classmethod
-    def _whole(cls, image: DataSnapshot) -> RemoteHistory:
-        """Decode a snapshot that lists all files itself and has no checksums."""
-        # A node of 0.12.0 sends one if its manifest is from before format 9, until it has applied its meta log.
-        # Delete when the minimum format is 13.
-        manifest = decode_snapshot(image.extension)
-        remote = [file for _, slot in image.slots for file in slot.files]
-        node = remote[0].source if remote else None
-        directory = remote[0].path.rsplit("/", 2)[0] if remote else ""
-        if {file.path for file in remote} != {f"{directory}/{file.directory_path}" for file in manifest.files}:
-            raise MalformedInput("a data snapshot offers other files than its manifest names")
-        return replace(cls.of_manifest(manifest, directory), node=node)
 
     @classmethod
     def of_manifest(

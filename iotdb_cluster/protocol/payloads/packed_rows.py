@@ -93,7 +93,7 @@ def pack_rows(rows: DeviceRows) -> bytes:
 
 
 def pack_sparse_rows(rows: DeviceRows) -> bytes:
-    """Pack only the points of some rows. The receiver must know `Feature.SPARSE_PAGES`."""
+    """Pack only the points of some rows."""
     arrays, heads, strings = [rows.counts.astype(np.int64), rows.times.astype(np.int64)], [], []
     for data_type, by_row in SparseColumns.of(len(rows), cells_of(rows.columns, len(rows))).cells.items():
         if not (used := by_row.used):

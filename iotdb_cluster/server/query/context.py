@@ -13,7 +13,7 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.admission import Admission
 from iotdb_cluster.system.large_queries import LargeQueries
 from iotdb_cluster.types.helpers.sizes import MIB
-from iotdb_cluster.types.messages.old_wording import QUERY_KILLED, QUERY_TIMEOUT
+from iotdb_cluster.types.messages.stopped_queries import QUERY_KILLED, QUERY_TIMEOUT
 from iotdb_cluster.types.precision import Precision
 
 CONSISTENCY_STRONG = "strong"

@@ -33,7 +33,6 @@ from iotdb_cluster.types.dialect import (
     WAIT_MAX,
     ClientProtocol,
 )
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, host_of
 from iotdb_cluster.types.processes.gateway_proof import forwarded_address
 from iotdb_cluster.types.status.refused_writes import ONLY_WRITES, REPORTS_REFUSALS
@@ -143,20 +142,12 @@ class Clients:
             await cluster.wait_until_set_up(self.node.context.clock, deadline)
             self._knows_accounts = True
 
-    def prefers_double(self, session: Session) -> bool:
-        """Tell whether the whole numbers in a session's rows of texts create DOUBLE series, as its INSERTs do."""
-        return not session.rules.inserts_texts and supports(self.node.cluster.state.format, Feature.DOUBLE_ROWS)
-
-    def allows_sparse_texts(self, session: Session) -> bool:
-        """Tell whether a session's rows of texts may be arranged in sparse blocks, which have exact write rules."""
-        return not session.rules.rounds_integers and supports(self.node.cluster.state.format, Feature.SPARSE_TEXTS)
-
     async def insert_rows(self, rows: RowBlocks, session: Session) -> dict[int, RequestError]:
         """Write the rows that the user may write.
 
         Return the errors of refused rows and values, by position in the request.
         """
-        rows = with_exact_texts(rows, session.rules, prefers_double=self.prefers_double(session))
+        rows = with_exact_texts(rows, session.rules)
         rows, permissions = with_likely_times(rows, self.node.precision), Permissions(self.node, session)
         permitted = permitted_rows(rows, permissions)
         if len(permitted.refusals) > len(rows.refusals):

@@ -15,7 +15,6 @@ from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.lost_files import record_lost_files
 from iotdb_cluster.server.requests.regions import RegionPlan, to_regions
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.plans import DeletePlan, DeleteTimesPlan, Plan, start_recording_plan
 from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
@@ -46,18 +45,12 @@ async def delete_times(node: NodeParts, database: str, deleted: Sequence[Deleted
     if deleted and state.is_watched(database):
         # A continuous query or a pipe may have passed on points of a database that records no changes yet.
         await send([(start_recording_plan(database), None)])
-    if watch or supports(state.format, Feature.LISTED_DELETES):
-        # Only a plain deletion mends an incomplete range. With a watch, the missing points may have had other values.
-        if not watch and (plans := await _mending_plans(node, database, deleted)):
-            await send(plans, PathNotFound)
-        for part in _parts_of(deleted):
-            only_device = part[0].device if len({each.device for each in part}) == 1 else None
-            await send([(DeleteTimesPlan(database, part, watch), only_device)])
-        return
-    # Delete when the minimum format is 13.
-    for device, names, spans in deleted:
-        paths = [series_path(device, name) for name in names]
-        await send([(DeletePlan(last, path, first), device) for path in paths for first, last in spans], PathNotFound)
+    # Only a plain deletion mends an incomplete range. With a watch, the missing points may have had other values.
+    if not watch and (plans := await _mending_plans(node, database, deleted)):
+        await send(plans, PathNotFound)
+    for part in _parts_of(deleted):
+        only_device = part[0].device if len({each.device for each in part}) == 1 else None
+        await send([(DeleteTimesPlan(database, part, watch), only_device)])
 
 
 async def _mending_plans(node: NodeParts, database: str, deleted: Sequence[DeletedTimes]) -> list[tuple[Plan, str]]:

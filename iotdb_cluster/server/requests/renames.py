@@ -43,7 +43,6 @@ from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.storage.columns.blocks import DeviceRows, rows_of
 from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.buckets import buckets_of
-from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.incarnations import OLD_INCARNATION
 from iotdb_cluster.types.paths import check_database, check_device, check_series, is_prefix
@@ -75,7 +74,6 @@ class RenameStep:
     async def respond(self, session: Session) -> RenameResponse:
         node, request = self._node, self._request
         await node.cluster.catch_up(node.context.write_deadline())
-        node.cluster.ready_state().require(Feature.WATCHES)
         action, login = _AUDITED.get(request.action), session.login
         try:
             with (

@@ -12,7 +12,6 @@ from iotdb_cluster.errors import ChangeRunning, RequestError, StorageGroupUnknow
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.regions import RegionPlan, to_regions
-from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.plans import Plan, WatchPlan, WatchStep
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
@@ -25,7 +24,6 @@ class DatabaseWatch:
     def __init__(self, node: NodeParts, database: str, token: str | None = None) -> None:
         """Prepare a new watch, or continue with the one that has `token`."""
         state = node.cluster.ready_state()
-        state.require(Feature.WATCHES)
         self._node = node
         self.incarnation = state.incarnation_of(database)
         self.database = database

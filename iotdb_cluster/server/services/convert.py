@@ -243,12 +243,10 @@ def heartbeat_response(given: HeartbeatAnswer, me: Node, header: structs.Node | 
     )
 
 
-def refused_rows(
-    plan: int, refused: Mapping[int, RequestError], *, names_series: bool = True
-) -> list[structs.RefusedRows]:
+def refused_rows(plan: int, refused: Mapping[int, RequestError]) -> list[structs.RefusedRows]:
     """Convert the errors of refused rows, given by row position, to one `RefusedRows` struct for each error.
 
-    `plan` is the position of the rows' plan in its request. Without `names_series`, `series_above` is left out.
+    `plan` is the position of the rows' plan in its request.
     """
     rows: dict[RequestError, list[int]] = {}
     for row, error in refused.items():
@@ -259,7 +257,7 @@ def refused_rows(
             status=status_of(each),
             rows=encode_positions(rows[each]),
             error_kind=each.kind,
-            series_above=each.series_above if names_series else None,
+            series_above=each.series_above,
         )
         for each in rows
     ]

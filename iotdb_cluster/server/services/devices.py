@@ -11,9 +11,8 @@ from iotdb_cluster.server.query.scan.scan_checks import check_scan
 from iotdb_cluster.server.requests.clients import Clients
 from iotdb_cluster.server.requests.permissions import READ_TIMESERIES, Permissions
 from iotdb_cluster.server.requests.sessions import Session
-from iotdb_cluster.server.services.convert import ordinal, status
-from iotdb_cluster.types.devices import DeviceScan, RowChoice
-from iotdb_cluster.types.paths import stored_nodes, stored_path
+from iotdb_cluster.server.services.convert import status
+from iotdb_cluster.types.paths import stored_path
 
 
 class DeviceService:
@@ -41,13 +40,8 @@ class DeviceService:
             )
         return structs.DevicesAnswer(status=status(), devices=data)
 
-    async def scan_devices(self, session_id: int, request: structs.DeviceScan, session: Session) -> structs.ScanAnswer:
-        return await self._scan(scan_of(request), session)
-
     async def query_devices(self, session_id: int, request: bytes, session: Session) -> structs.ScanAnswer:
-        return await self._scan(decode_scan(request), session)
-
-    async def _scan(self, scan: DeviceScan, session: Session) -> structs.ScanAnswer:
+        scan = decode_scan(request)
         check_scan(scan)
         finder, grants = await self._begin(session)
         scanned = await scan_devices(finder, scan, grants)
@@ -67,14 +61,3 @@ class DeviceService:
         await finder.sync_meta()
         permissions = Permissions(self._node, session)
         return finder, None if permissions.is_unlimited else ReadGrants(permissions.places(READ_TIMESERIES))
-
-
-def scan_of(request: structs.DeviceScan) -> DeviceScan:
-    return DeviceScan(
-        devices=[stored_path(device) for device in request.devices],
-        measurements=None if request.measurements is None else frozenset(stored_nodes(request.measurements)),
-        first=request.first,
-        last=request.last,
-        rows=ordinal(RowChoice, request.rows, "choice of rows"),
-        resume=request.resume,
-    )

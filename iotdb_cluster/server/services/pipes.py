@@ -52,9 +52,7 @@ class PipeService:
             state = await call.fresh_state()
         return _view_answer(call.view(state, path, name))
 
-    async def step(
-        self, session_id: int, body: bytes, reads_notes: bool | None, session: Session
-    ) -> structs.PipeAnswer:
+    async def step(self, session_id: int, body: bytes, session: Session) -> structs.PipeAnswer:
         call = self._call(session)
         match step := read_all(read_pipe_step, "step of a pipe", body):
             case PipeOpened():

@@ -18,7 +18,6 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.errors import MalformedInput, NeedsQuotes, ValueRefused, WrongType
 from iotdb_cluster.types.block import Packed
-from iotdb_cluster.types.messages.old_wording import NEEDS_QUOTES
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, WIDTH_BYTES, DataType
 from iotdb_cluster.types.widening import widening_advice, wider_types
 
@@ -73,7 +72,7 @@ def refused(text: str, data_type: DataType, measurement: str) -> ValueRefused:
     """The error for a text that cannot be converted. For TEXT, it says to use quotes."""
     shown = text if len(text) <= _SHOWN_CHARACTERS else text[:_SHOWN_CHARACTERS] + "..."
     if data_type is DataType.TEXT:
-        return NeedsQuotes(f"{measurement}: {shown!r} {NEEDS_QUOTES}: put it in quotes, as in 'text'")
+        return NeedsQuotes(f"{measurement}: {shown!r} is not a valid TEXT value: put it in quotes, as in 'text'")
     return ValueRefused(
         f"{measurement}: {shown!r} is not a valid {data_type.name} value{advice_for_text(text, data_type)}"
     )

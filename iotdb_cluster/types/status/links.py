@@ -51,11 +51,8 @@ class Links:
 
     `answering` are the nodes that answered its last probe on both ports, and `silent` those that did not, or that
     lost several large probes in a row. A new member is in neither, and nor is a node that lost only one large probe.
-
-    A node of 0.12.0 leaves out the fields after `should_lead` until it has applied its meta log.
     """
 
-    # Delete when the minimum format is 13: the None that stands only for such a missing field.
     answering: frozenset[NodeId] = frozenset()
     silent: frozenset[NodeId] = frozenset()
     should_lead: bool = True

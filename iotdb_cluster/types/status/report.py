@@ -18,7 +18,6 @@ from iotdb_cluster.types.formats import FORMAT_2
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Term
 from iotdb_cluster.types.replacements import AutomaticReplacement, Replacements, Succession
 
-NO_ANSWER_YET = "no answer yet"
 CERTIFICATE_DAYS = "certificate_expiry_days"
 RENEWAL_DAYS = "certificate_renewal_days"
 """The names of the metric samples for the days until a certificate expires, and until it should be renewed."""
@@ -74,8 +73,8 @@ class MoveReport:
     """Bytes to copy to this node; None if it is not in the target group or does not know yet."""
     copied_bytes: int = 0
     bytes_per_second: int = 0
-    idle_ms: int | None = None
-    """The time since this node saw the move change its state, or worked on its files. None before 0.4."""
+    idle_ms: int = 0
+    """The time since this node saw the move change its state, or worked on its files."""
     lacks_room: bool = False
     """True if the disk of this node is too full to copy the files of the move, or to divide them."""
 
@@ -425,7 +424,7 @@ class SeriesReport:
     count: int = 0
     size_bytes: int = 0
     limit_bytes: int = 0
-    """The memory limit for series; 0 before 0.7, which has no limit."""
+    """The memory limit for series."""
     crowded_paths: tuple[CrowdedPath, ...] = ()
     """The paths whose series take the most memory, largest first."""
     hidden_aliases: tuple[HiddenAlias, ...] = ()
@@ -490,7 +489,7 @@ class Report:
     awaits_confirmation: bool = False
     """True if the `obstacle` ends once a person has confirmed an earlier automatic replacement."""
     start_backlog: str | None = None
-    """What the node still has to catch up with since its start, in words. None once it has, and before 0.7."""
+    """What the node still has to catch up with since its start, in words. None once it has."""
     disk_free_bytes: int = 0
     disk_reserve_bytes: int = 0
     """The free disk space below which the node refuses writes."""
@@ -520,9 +519,9 @@ class Report:
     see.
     """
     client_ports: dict[NodeId, int] = field(default_factory=dict)
-    """A port for clients of each member that this node has met since its start, itself included. Empty before 0.4."""
+    """A port for clients of each member that this node has met since its start, itself included."""
     election_timeout_ms: int = 0
-    """The setting `election_timeout_max_ms`; 0 before 0.4."""
+    """The setting `election_timeout_max_ms`."""
     cut_off_from: tuple[NodeId, ...] = ()
     """The nodes that run, but cannot call this one or cannot be called by it."""
     links: dict[NodeId, LinkReport] = field(default_factory=dict)
@@ -585,16 +584,16 @@ class Report:
     continuous_queries: tuple[QueryReport, ...] = ()
     jobs: tuple[JobReport, ...] = ()
     zone: str | None = None
-    """The setting `zone`; None before 0.5."""
+    """The setting `zone`."""
     zones: dict[NodeId, str] = field(default_factory=dict)
     """The setting `zone` of each member that has one, according to the meta log."""
     successors: dict[NodeId, NodeId] = field(default_factory=dict)
     """The members that are being replaced, each with the newest node that has joined in its place."""
     successions: tuple[SuccessionReport, ...] = ()
-    """The replacements with a takeover. Several may name the same predecessor. Empty before 0.12."""
+    """The replacements with a takeover. Several may name the same predecessor."""
     unconfirmed_replacements: tuple[ReplacementReport, ...] = ()
     removed_members: tuple[Node, ...] = ()
-    """The removed nodes that this one has known as members. Empty before 0.7."""
+    """The removed nodes that this one has known as members."""
     failing_processes: tuple[ProcessReport, ...] = ()
     pipes: tuple[PipeReport, ...] = ()
     overload_refusals: int = 0
@@ -606,12 +605,12 @@ class Report:
     """For the named time zones that the node has used, a digest of their rules."""
     series: SeriesReport = SeriesReport()
     refused_write_age_s: int | None = None
-    """The time since the node's latest entry in SHOW REFUSED WRITES. None without one, and before 0.7.
+    """The time since the node's latest entry in SHOW REFUSED WRITES. None without one.
 
     Users and causes are left out, because a report needs no login.
     """
     has_gateway: bool | None = None
-    """True while the HTTP gateway beside the node serves. None before 0.7."""
+    """True while the HTTP gateway beside the node serves."""
     copy_floor_bytes: int = 0
     """The free disk space that a copy of files must leave.
 
@@ -633,7 +632,7 @@ class Report:
     failed_compactions: tuple[FailedJobReport, ...] = ()
     failed_flushes: tuple[FailedJobReport, ...] = ()
     pending_files: dict[str, int] = field(default_factory=dict)
-    """About how many data files wait for each kind of background work. Empty before 0.9."""
+    """About how many data files wait for each kind of background work."""
     kept_directories: dict[str, DirectorySize] = field(default_factory=dict)
     """While the disk is low, the sizes of the node's directories `left-*` and `damaged`, by name."""
 
@@ -659,7 +658,7 @@ class Report:
 
     @property
     def is_renewal_due(self) -> bool:
-        """True if the node says that a certificate should be renewed. Nodes before 0.6 never do."""
+        """True if the node says that a certificate should be renewed."""
         return any(each.name == RENEWAL_DAYS and each.value <= 0 for each in self.samples)
 
     @property
@@ -727,8 +726,7 @@ class Report:
     def from_json(cls, text: str) -> Report:
         """Parse a report. Unknown fields are ignored."""
         try:
-            raw = json.loads(text)
-            return cast(Report, _parse_report(_facts_in_wording(raw) | raw))
+            return cast(Report, _parse_report(json.loads(text)))
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             raise MalformedInput(f"not the report of a node: {error!r}") from error
 
@@ -737,15 +735,6 @@ def _named_if_seen[OfDatabase: (DifferenceReport, ComparisonReport)](
     report: OfDatabase, sees: Callable[[str], bool]
 ) -> OfDatabase:
     return report if not report.database or sees(report.database) else dataclasses.replace(report, database="")
-
-
-def _facts_in_wording(raw: dict[str, Any]) -> dict[str, Any]:
-    """Return the fields that a node of 0.12.0 does not send, as far as the texts of its report tell them."""
-    # Delete when the minimum format is 13.
-    return {
-        "awaits_confirmation": "ACCEPT REPLACEMENT" in (raw.get("obstacle") or ""),
-        "silent_seeds": [seed for seed, why in raw.get("waits_for", {}).items() if why.startswith(NO_ANSWER_YET)],
-    }
 
 
 def group_name(header: NodeId | GroupId | None) -> str:

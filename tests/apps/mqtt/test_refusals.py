@@ -7,7 +7,6 @@ import pytest
 from iotdb_cluster.apps.mqtt import sinks
 from iotdb_cluster.apps.mqtt.session import SubscriberSession
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.server.services.peers import error_kinds
 from tests.apps.mqtt.plant import Plant
 from tests.nodes.rig import new_nodes, running, wait_until_settled
 
@@ -42,7 +41,6 @@ def test_the_kinds_are_enough_at_each_node_and_at_the_leaders(tmp_path, monkeypa
     nodes = new_nodes(tmp_path, 3, enable_auto_create_schema=True)
     with running(nodes), Session([nodes[0].client_address], dialect="current") as root:
         wait_until_settled(nodes)
-        monkeypatch.setattr(error_kinds, "kind_by_wording", lambda code, message: None)
         for node in nodes:
             with closing(SubscriberSession([node.client_address], dialect="2020")) as session:
                 assert STORED == stored_one_by_one(Plant(root, session))

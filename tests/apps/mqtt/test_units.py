@@ -6,7 +6,6 @@ import pytest
 
 from iotdb_cluster.apps.mqtt import units
 from iotdb_cluster.apps.mqtt.mapping import Mapping
-from iotdb_cluster.client.connections.statuses import node_too_old
 from tests.apps.mqtt.messages import message, printed
 from tests.apps.mqtt.plant import NOW_MS, Plant
 
@@ -74,20 +73,6 @@ def test_a_pattern_claims_nothing(root, collector):
     plant.store(plant.arrived(("t", "1")))
     assert {} == collector.claim_units({f"{plant.prefix}.*": "W"})
     assert unit_of(root, f"{plant.prefix}.t") is None
-
-
-def test_a_node_of_the_last_release_still_takes_numbers_with_units(root, collector, monkeypatch):
-    call = type(collector)._call
-
-    def without_units(session, method, *arguments, **options):
-        if method == "claimUnits":
-            raise node_too_old("it lacks a call")
-        return call(session, method, *arguments, **options)
-
-    monkeypatch.setattr(type(collector), "_call", without_units)
-    plant = Plant(root, collector, mapping=NUMERIC)
-    plant.store(plant.arrived(("t", "21 °C")))
-    assert {"t": {0: 21}} == plant.points()
 
 
 def test_a_dry_run_shows_where_another_unit_goes():

@@ -153,12 +153,12 @@ class TestOnNodes:
 
     def test_a_node_of_an_earlier_release_is_refused(self, edge, centre, run, monkeypatch):
         monkeypatch.setattr("iotdb_cluster.server.services.v2020.client.NEWEST_FORMAT", MINIMUM_FORMAT - 1)
-        assert "runs an earlier release. This client needs nodes of release 0.12.0" in run(edge, centre, "--once", 1)
+        assert "runs an earlier release. This client needs nodes of release 0.13.0" in run(edge, centre, "--once", 1)
 
     def test_a_cluster_that_stores_no_notes_is_named_as_too_old(self, edge, centre, run, monkeypatch):
         monkeypatch.setattr(PipeView, "encode_notes", lambda view: None)
         said = run(edge, centre, "--once", 1)
-        assert "at the edge: the cluster stores no notes for pipes. This client needs nodes of release 0.12.0" in said
+        assert "at the edge: the cluster stores no notes for pipes. This client needs nodes of release 0.13.0" in said
 
     def test_a_sender_on_a_dead_link_says_so_and_stops_at_a_signal(self, edge, centre, tmp_path):
         with Link(centre.addresses[0]) as link:

@@ -28,7 +28,6 @@ class MoveSourceNode(Source):
 
     def __init__(self, bench, number=2, buckets=None, **options):
         super().__init__(bench.store, bench.disk, number, **options)
-        self.is_paged = True
         fenced, _ = GroupSlots.bootstrapped([1]).after(MoveStep.FENCE, MOVE, [1])
         member = SimpleNamespace(
             group=SOURCE,
@@ -49,7 +48,7 @@ class MoveSourceNode(Source):
         return self._last_offer
 
     async def pull_move(self, node, group, move, timeout_ms, *, fenced, digest):
-        data, paths = await self.offers.offer_move(RECORD, None, fenced=fenced, is_paged=self.is_paged)
+        data, paths = await self.offers.offer_move(RECORD, None, fenced=fenced)
         self.messages.append(len(data))
         return data, paths
 

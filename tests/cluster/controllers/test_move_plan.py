@@ -5,6 +5,7 @@ from random import Random
 
 import pytest
 
+from iotdb_cluster.cluster.datagroup.file_offers import OfferedMove
 from iotdb_cluster.cluster.transfer import history_marks, offered_history
 from iotdb_cluster.cluster.transfer.offered_history import OfferedHistory
 from iotdb_cluster.errors import Corruption, MalformedInput, OutcomeUnknown, PathNotFound
@@ -259,7 +260,12 @@ def test_linked_files_stay_when_the_own_replica_fails(read):
 def test_a_bulk_from_before_format_9_is_kept(read):
     move = Move()
     source = MoveSourceNode(move.first)
-    source.is_paged = False
+
+    def offer_without_checksums(slot_move, offer, widened):
+        source._offer(source.offers._member, offer.snapshot, None)
+        return OfferedMove(offer.content.encode(), tuple(file.path for file in offer.snapshot.files))
+
+    source.offers._offer_pages = offer_without_checksums
     move.target.copy(source)
     assert 0 == move.finish(move.first)
     assert [] == read

@@ -24,7 +24,6 @@ from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.protocol.wire.codec import Codec
 from iotdb_cluster.system.new_files import write_file
 from iotdb_cluster.system.owner_secret import FILE_NAME, provide_owner_secret, readable_owner_secrets
-from iotdb_cluster.types.formats import FORMAT_12, Feature, supports
 from tests.nodes.rig import new_nodes, one_node, prove, refused, running, stock, wait_for
 from tests.server.node.peers.test_transport import introduction_of
 
@@ -112,14 +111,6 @@ def test_only_an_explicit_setting_keeps_the_ports_open(tmp_path, secret, setting
             assert "602" in refused(lambda: plain.requestCommitIndex(None))
 
 
-def test_a_cluster_of_format_12_does_not_demand_the_secret(tmp_path, monkeypatch):
-    assert not supports(FORMAT_12, Feature.OWNER_SECRET)
-    monkeypatch.setattr("iotdb_cluster.server.services.peers.trust.supports", lambda _, each: supports(FORMAT_12, each))
-    with one_node(tmp_path, password=PASSWORD) as node, stranger(node) as old_release:
-        prove(old_release)
-        assert old_release.report().json
-
-
 def test_nodes_of_one_user_stay_together_and_refuse_a_node_of_another(tmp_path, monkeypatch):
     with running(new_nodes(tmp_path, 2)) as (first, second):
         set_password(first)
@@ -139,7 +130,6 @@ def test_a_node_of_another_user_cannot_join_until_both_have_a_cluster_secret(tmp
     (new,) = new_nodes(tmp_path / "new", 1)
     with one_node(tmp_path / "first") as first, ExitStack() as stack:
         stack.callback(new.stop)
-        wait_for(lambda: supports(first.report().cluster_format, Feature.OWNER_SECRET), "the format is raised")
         new.settings = replace(new.settings, seed_nodes=first.settings.seed_nodes)
         with monkeypatch.context() as other_user, capture_logs() as logs:
             other_user.setenv("XDG_STATE_HOME", str(tmp_path / "other user"))
@@ -148,7 +138,7 @@ def test_a_node_of_another_user_cannot_join_until_both_have_a_cluster_secret(tmp
         assert (2, 1) == (new.exit_status, len(first.report().members))
         assert re.search("can't join: .*different Linux users.* the same cluster_secret", str(logs))
 
-        # The cluster refuses it, too, because the format may rise after the new node has looked.
+        # The cluster refuses it, too.
         introductions = first._process._node.introductions
         newcomer = replace(introductions.own(), node=replace(first.node, identifier=7), cluster_id=None, blind=True)
         introductions.note_secret(newcomer.node, is_common=False)
@@ -167,19 +157,20 @@ def problems_at(node):
     return {problem.kind: problem.message for problem in examine_cluster(node.meta_address).problems}
 
 
-def test_nodes_without_a_common_secret_keep_format_12_and_stay_together(tmp_path):
+def test_nodes_without_a_common_secret_begin_no_cluster(tmp_path):
     (tmp_path / "state").write_text("not a directory")
-    with running(new_nodes(tmp_path / "cluster", 2)) as (first, second):
-        assert FORMAT_12 == first.report().cluster_format
-        set_password(first)
-        set_password(second, "the next one", PASSWORD)
-        assert "the same cluster_secret" in problems_at(first)["upgrade_incomplete"]
+    nodes = new_nodes(tmp_path / "cluster", 2)
+    with ExitStack() as stack:
+        for node in nodes:
+            stack.callback(node.stop)
+            node.start()
+        wait_for(lambda: "the same cluster_secret" in str(nodes[0].report().waits_for), "the remedy is named")
+        assert all(node.report().blind for node in nodes)
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-def test_status_names_the_remedy_if_format_13_has_separated_the_nodes(tmp_path, monkeypatch, restarts):
+def test_status_names_the_remedy_if_the_nodes_no_longer_share_a_secret(tmp_path, monkeypatch, restarts):
     with running(new_nodes(tmp_path, 2)) as (first, second):
-        wait_for(lambda: supports(second.report().cluster_format, Feature.OWNER_SECRET), "the format is raised")
         set_password(first)
         set_password(second, "the next one", PASSWORD)
         second.stop()

@@ -52,7 +52,7 @@ def test_a_generated_client_chooses_the_current_dialect_at_its_login(node, sessi
         assert "choose 'current' or '2020'" in open_session(client, "Current").status.statusType.message
 
 
-@pytest.mark.parametrize(("sent", "column_count"), [("default", 1), ("2020", 1), ("today", 0)])
+@pytest.mark.parametrize(("sent", "column_count"), [("2020", 1), ("today", 0)])
 def test_the_clients_of_the_last_release_keep_their_dialect(node, session, new_name, sent, column_count):
     database = new_name()
     do(session, f"INSERT INTO {database}.d(timestamp, s) VALUES(1, 1)")

@@ -3,15 +3,13 @@
 import pytest
 
 from iotdb_cluster.apps.mqtt.values import Point, rows_of
-from iotdb_cluster.client.connections import statuses
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ErrorKind, RowsRefused
 from tests.client.internal import internal
 
 
 @pytest.mark.parametrize("names_beside", [[], ["other"]], ids=["alone", "with a row that is written"])
-def test_the_series_is_known_without_the_words_of_the_message(trio, new_name, monkeypatch, names_beside):
-    monkeypatch.setattr(statuses, "series_above_by_wording", lambda message: None)
+def test_the_series_is_named(trio, new_name, names_beside):
     database = new_name()
     devices = [f"{database}.{name}" for name in ("press.speed.left", *names_beside)]
     with Session([trio[0].client_address]) as session:

@@ -1,18 +1,14 @@
 """The rows of `insert_rows` travel as one sparse block of texts if they have different measurements."""
 
 from dataclasses import replace
-from unittest.mock import Mock
 
 import pytest
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import MalformedInput, RowsRefused
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
-from iotdb_cluster.server.requests.clients import Clients
 from iotdb_cluster.server.requests.ingest.layout import blocks_of_rows
 from iotdb_cluster.server.services.v2020.values import block_of_client
-from iotdb_cluster.sql.rules import CURRENT
-from iotdb_cluster.types.formats import FORMAT_12, FORMAT_13
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.schema import DataType
 
@@ -57,12 +53,6 @@ def test_each_value_gets_the_type_of_its_series_and_a_bad_row_is_refused_alone(o
     assert [DataType.INT32, DataType.DOUBLE, DataType.BOOLEAN] == list(result.types)
     assert [(0, 7, None, None), (2, None, 21.0, True)] == [tuple(row) for row in result]
     assert 3 == len(list(ours.query(f"SHOW TIMESERIES {device}.*")))
-
-
-@pytest.mark.parametrize(("storage_format", "is_sparse"), [(FORMAT_12, False), (FORMAT_13, True)])
-def test_texts_stay_in_tables_while_a_leader_may_be_of_the_previous_release(storage_format, is_sparse):
-    clients = Mock(**{"node.cluster.state.format": storage_format})
-    assert is_sparse == Clients.allows_sparse_texts(clients, Mock(rules=CURRENT))
 
 
 def test_the_bytes_of_sparse_texts():

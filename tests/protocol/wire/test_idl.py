@@ -136,7 +136,7 @@ def test_the_extension_adds_the_same_calls_to_both_services_and_queries_to_that_
 
 
 def test_the_extension_adds_to_the_client_port_what_a_client_may_do_without() -> None:
-    for_devices = {"schemaVersion", "listDevices", "scanDevices", "queryDevices"}
+    for_devices = {"schemaVersion", "listDevices", "queryDevices"}
     for_backups = {"backupCatalog", "backupOffer", "backupRead", "backupStep", "restorePlans", "mergeSchema"}
     for_backups |= {"backupPeriods", "relayDispute", "renameStep"}
     for_pipes = {"pipeView", "pipeStep", "pipeSchema", "pipeTallies", "pipeSeries", "pipeRows", "pipeRemovals"}
@@ -166,7 +166,7 @@ def test_a_header_is_the_only_argument_that_may_be_absent() -> None:
         for field in method.args.fields
         if not field.required
     }
-    later = {"isPaged", "bucket", "groupLimit", "code", "digest", "committed", "condition", "readsNotes", "leftMs"}
+    later = {"isPaged", "bucket", "groupLimit", "code", "digest", "committed", "condition", "leftMs"}
     assert {"header", *later} == optional
 
 

@@ -15,14 +15,16 @@ SESSION = 7
 def test_a_call_of_a_killed_query_ends_at_its_next_check() -> None:
     clock = HandClock()
     queries = OpenQueries(clock, max_count=1, idle_ms=1_000)
-    query = OpenQuery(QueryContext(1, clock, Settings(), None), SESSION, 1, "anna", RunningQuery("a", 0, 0, "SELECT s"))
+    query = OpenQuery(
+        QueryContext(1, clock, Settings(), None), SESSION, 1, "anna", RunningQuery("a", 0, 0, "SELECT s", "anna", "")
+    )
     queries.add(query)
     clock.advance(20)
     with pytest.raises(QueryKilled), query.using():
         query.answer = table_answer([], [])
         assert [] == queries.running("anna", "b", kill=True) == queries.running("tomas", kill=True)
         query.context.check()
-        assert [RunningQuery("a", 0, 20, "SELECT s")] == queries.running("anna", "a", kill=True)
+        assert [RunningQuery("a", 0, 20, "SELECT s", "anna", "")] == queries.running("anna", "a", kill=True)
         assert query.answer is not None, "the call may still read from it"
         query.context.check()
     assert query.answer is None
@@ -36,7 +38,9 @@ def test_a_call_of_a_killed_query_ends_at_its_next_check() -> None:
 def test_a_query_is_idle_only_between_its_calls() -> None:
     clock = HandClock()
     queries = OpenQueries(clock, max_count=1, idle_ms=1_000)
-    query = OpenQuery(QueryContext(1, clock, Settings(), None), SESSION, 1, "anna", RunningQuery("a", 0, 0, "SELECT s"))
+    query = OpenQuery(
+        QueryContext(1, clock, Settings(), None), SESSION, 1, "anna", RunningQuery("a", 0, 0, "SELECT s", "anna", "")
+    )
     queries.add(query)
     with query.using():
         clock.advance(5_000)

@@ -164,17 +164,19 @@ def _installs_among(entries: Iterable[Entry]) -> dict[EntryId, GroupStep]:
 
 def _fault_of_offer(member: DataGroupMember, step: GroupStep) -> str | None:
     """Ask as a follower would. The offer itself is left out: it would displace those that the run needs."""
-    found = member.installs.find(step.move, digest_of(step), None)
+    found = member.installs.find(step.move, digest_of(step))
     if found is None:
         return "does not find it"
     sender = member._hooks.sender
     vars(sender)["offer_paths"] = lambda paths: None
+    offer_staged = member.offers._offer_staged
+    vars(member.offers)["_offer_staged"] = lambda move, content, is_paged: offer_staged(move, content, is_paged=False)
     try:
-        data, paths = member.offers.offer_install(found, is_paged=False)
+        data, paths = member.offers.offer_install(found)
     except RequestError as refusal:
         return f"refuses: {refusal}"
     finally:
-        del vars(sender)["offer_paths"]
+        del vars(sender)["offer_paths"], vars(member.offers)["_offer_staged"]
     content, logged = MoveContent.decode(data), MoveContent.decode(step.content)
     if content != logged if step.names_files else content.without_files() != logged:
         return "offers other files"

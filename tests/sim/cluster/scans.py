@@ -1,12 +1,12 @@
-"""Reads by `scanDevices`. A scan takes its pages between other operations, so it meets moves and loses its node."""
+"""Reads by `queryDevices`. A scan takes its pages between other operations, so it meets moves and loses its node."""
 
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import pairwise
 
 from iotdb_cluster.errors import StatusCode
+from iotdb_cluster.protocol.payloads.device_scans import encode_scan
 from iotdb_cluster.protocol.payloads.devices import decode_page
-from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
@@ -53,10 +53,9 @@ class Scanner:
         client, around = self._client, self._client.around
         self._left = scan
         offered = list(scan.devices[: client.random.choice([2, len(scan.devices)])])
-        names = None if scan.measurements is None else sorted(scan.measurements)
-        request = structs.DeviceScan(offered, names, scan.first, scan.last, int(scan.rows), scan.resume)
+        request = replace(scan, devices=offered)
         began_us = around.scheduler.now_us
-        answer = await client.call_in_session("scanDevices", request)
+        answer = await client.call_in_session("queryDevices", encode_scan(request))
         if isinstance(answer, Exception) or answer.status.statusType.code != StatusCode.SUCCESS_STATUS:
             around.trace.note(client.place, "scan failed", client.host, answer)
             client.hang_up()

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.datagroup.copy_attempt import CopyAttempt
-from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender, file_snapshots
+from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import OutcomeUnknown, RequestError
@@ -13,7 +13,6 @@ from iotdb_cluster.pending import drive
 from iotdb_cluster.protocol.payloads.snapshots import encode_data_snapshot
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.identity import EntryId, GroupId, Node, NodeId
-from iotdb_cluster.types.snapshots import DataSnapshot
 
 GROUP = GroupId(7)
 STAGED = "data/7/staged"
@@ -35,22 +34,15 @@ class Source:
         self.sender = SnapshotSender(SimpleNamespace(me=self.node, draw=lambda low, high: number), self.offered)
 
     @contextlib.contextmanager
-    def offer(self, *, is_paged=True):
+    def offer(self):
         member = SimpleNamespace(store=self.store)
-        offer, image = self.sender.offer_store(member) if is_paged else self._offer_with_all_files(member)
+        offer, image = self.sender.offer_store(member)
         data = encode_data_snapshot(image)
         self.messages.append(len(data))
         try:
             yield data
         finally:
             self.offered.withdraw(offer)
-
-    def _offer_with_all_files(self, member):
-        """Offer the store as a node of 0.12.0 may, until it has applied its meta log."""
-        snapshot = self.store.snapshots.take()
-        covered, slots = snapshot.covered, file_snapshots(snapshot, self.node)
-        image = DataSnapshot(slots, covered.index, covered.term, snapshot.manifest.encode())
-        return self.sender.offer(member, snapshot), image
 
     async def list_periods(self, node, request):
         page = self.offered.list_periods(request)
@@ -71,7 +63,7 @@ def context_of(disk, source):
     return SimpleNamespace(disk=disk, peers=source, settings=SETTINGS, clock=MonotonicClock(), may_expiry_wait=False)
 
 
-def copy(source, store, disk, *, is_paged=True, before_install=lambda: None, reports=None, directory=STAGED):
+def copy(source, store, disk, *, before_install=lambda: None, reports=None, directory=STAGED):
     """Make `store` equal to the source's files. Return the bytes of files that were fetched."""
     context, before = context_of(disk, source), source.file_bytes
     report = (reports if reports is not None else []).append
@@ -82,7 +74,7 @@ def copy(source, store, disk, *, is_paged=True, before_install=lambda: None, rep
             before_install()
             store.jobs.install(result.manifest, result.staged)
 
-    with source.offer(is_paged=is_paged) as data:
+    with source.offer() as data:
         drive(run(data), MonotonicClock())
     disk.remove_directory(directory)
     return source.file_bytes - before

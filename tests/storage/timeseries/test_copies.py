@@ -248,16 +248,6 @@ def test_a_store_that_does_not_open_keeps_its_intact_files():
     assert content_hash(absence.leader.store) == content_hash(follower.store)
 
 
-def test_an_offer_of_an_earlier_format_is_fetched_but_for_the_files_with_the_same_bytes():
-    absence = Absence()
-    assert list(range(DAYS)) == absence.catch_up(is_paged=False)
-    absence.miss(day(DAYS))
-    source = Source(absence.leader.store, absence.leader.disk)
-    assert files_of(absence.leader)[-1].size == copy(
-        source, absence.follower.store, absence.follower.disk, is_paged=False
-    )
-
-
 def test_checksums_are_computed_once_even_if_the_node_restarts(monkeypatch):
     absence = Absence()
     absence.catch_up()

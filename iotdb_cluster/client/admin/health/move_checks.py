@@ -22,10 +22,10 @@ def stuck(survey: HealthSurvey) -> Iterator[Finding]:
         views = {
             node: view for node, report in survey.reports.items() for view in report.moves if view.number == move.number
         }
-        idle_ms = min((view.idle_ms for view in views.values() if view.idle_ms is not None), default=0)
+        idle_ms = min((view.idle_ms for view in views.values()), default=0)
         if _waits_for_memory(survey, move):
             continue
-        if idle_ms >= STUCK_MS and not _may_progress_unseen(survey, move, views):
+        if idle_ms >= STUCK_MS:
             yield Finding(
                 f"move {move.number}",
                 f"Move {move.number} from {group_name(move.source)} to {group_name(move.target)} has made no progress "
@@ -42,18 +42,6 @@ def _waits_for_memory(survey: HealthSurvey, move: MoveReport) -> bool:
     gaining = set(_voters(survey, move.target)) - set(_voters(survey, move.source))
     is_short = any(report.needed_series_bytes for node, report in survey.reports.items() if node in gaining)
     return is_short and move.state == "copying"
-
-
-def _may_progress_unseen(survey: HealthSurvey, move: MoveReport, views: Mapping[NodeId, MoveReport]) -> bool:
-    """Tell whether a move may be making progress on an older node that does not report its idle time.
-
-    Nodes of 0.3 and earlier show that they are copying, but not that they are preparing the files of the source group.
-    """
-    older = [node for node, view in views.items() if view.idle_ms is None]
-    if any(each.bytes_per_second for node in older for each in survey.reports[node].moves):
-        return True
-    is_offered = any(view.total_bytes is not None for view in views.values())
-    return move.state == "copying" and not is_offered and any(node in _voters(survey, move.source) for node in older)
 
 
 def _why(survey: HealthSurvey, move: MoveReport, views: Mapping[NodeId, MoveReport]) -> str:

@@ -18,7 +18,7 @@ from iotdb_cluster.pending import Pending, pause
 from iotdb_cluster.topology.zones import IDENTIFIERS, seed_ranges
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.introduction import Introduction
-from iotdb_cluster.types.status.report import NO_ANSWER_YET, ForeignCaller
+from iotdb_cluster.types.status.report import ForeignCaller
 from iotdb_cluster.types.zones import zone_of
 
 log = structlog.get_logger()
@@ -99,7 +99,7 @@ class Bootstrapper:
         except NotAuthenticated as refusal:
             fault: str | None = refusal.message
         except RequestError as error:
-            fault = f"{NO_ANSWER_YET}: {error.message}"
+            fault = f"no answer yet: {error.message}"
             self._silent.add(address)
         else:
             if not peer.blind:

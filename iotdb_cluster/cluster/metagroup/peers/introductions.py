@@ -11,7 +11,7 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.logstore.identity import REJOIN_AFTER_REMOVAL, Identity
 from iotdb_cluster.topology.hashing import HASH_SEED, SLOT_COUNT
-from iotdb_cluster.types.formats import MINIMUM_FORMAT, NEWEST_FORMAT, Feature, supports
+from iotdb_cluster.types.formats import MINIMUM_FORMAT, NEWEST_FORMAT
 from iotdb_cluster.types.identity import Node, NodeId, Start, address_text
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.version import VERSION
@@ -146,24 +146,13 @@ class Introductions:
             return f"{peer.node} refuses this node: {peer.refusal}"
         if expected is not None and peer.node.identifier != expected:
             return f"{peer.node} answers where node {expected} was expected"
-        if self._would_join_without_secret(peer):
+        if peer.node in self.without_common_secret and (peer.blind or self.cluster_id is None):
             return (
                 f"{peer.node} shares no secret with {self._me()}, for example because they run under different Linux "
                 "users, so a password for root would split the cluster. Stop all nodes, give them the same "
                 "cluster_secret ('iotdb-cluster secret' prints one), and start them again"
             )
         return self.refusal_of(peer) if expected is None else self.believe(peer)
-
-    def _would_join_without_secret(self, peer: Introduction) -> bool:
-        """Tell whether one of the two nodes is new, and lacks a secret that the cluster of the other one may demand.
-
-        A cluster of format 12 takes such a node, and then keeps its format. A later format cannot be lowered again.
-        """
-        if peer.node not in self.without_common_secret:
-            return False
-        own = self.own()
-        member = own if peer.blind else peer
-        return own.blind != peer.blind and supports(member.required_format, Feature.OWNER_SECRET)
 
     def believe(self, shown: Introduction) -> str | None:
         """Check the introduction of the process at a node's registered address. Return why it is refused, or None.
@@ -260,7 +249,7 @@ class Introductions:
     def note_secret(self, node: Node, *, is_common: bool) -> None:
         """Remember whether a called node has proved that it knows this node's secret.
 
-        Call this before the node's introduction is believed, because the meta leader may then raise the format.
+        Call this before `fault_of_answer`, which lets no such node begin or join a cluster.
         """
         with self._guard:
             others = self.without_common_secret - {node}

@@ -5,7 +5,6 @@ from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import RequestError, WrongGroup
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.scan.slot_checks import check_held, check_readable, slots_here
-from iotdb_cluster.types.messages.old_wording import NOT_HELD
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 from iotdb_cluster.types.widening import check_not_widened, former_types
@@ -27,7 +26,7 @@ async def check_series(
             # Another node may have created the database just now. Only the newest meta log can tell.
             await node.cluster.catch_up(deadline)
         if (owner := node.cluster.group_of(split_series(path)[0])) not in (None, member.group):
-            raise WrongGroup(f"{path} {NOT_HELD} of header {member.group} but by that of {owner}")
+            raise WrongGroup(f"{path} is not held by the data group of header {member.group} but by that of {owner}")
         check_held(member, slots_here(node, member, path))
     check_type(schema, data_type)
 

@@ -87,7 +87,7 @@ class Fragments:
         check_scan(request.scan)
         paths.check_database(request.database)
         if not all(paths.is_prefix(request.database, device) for device in request.scan.devices):
-            raise MalformedInput(f"scanDevices: a device does not lie in {request.database}")
+            raise MalformedInput(f"scanGroup: a device does not lie in {request.database}")
         context = self._context(request)
         member = await self._level(request, context.deadline, request.slots)
         return read_page(self._node, member, request, context)

@@ -141,13 +141,9 @@ class RunningQuery:
     started: int
     elapsed_ms: int
     statement: str
-    user: str | None = None
-    address: str | None = None
-    """The address of the client.
-
-    A node of 0.12.0 reports neither the user nor the address until it has applied its meta log.
-    """
-    # Delete when the minimum format is 13: the None of `user` and `address`.
+    user: str
+    address: str
+    """The address of the client."""
 
 
 class FragmentCalls(Protocol):

@@ -6,7 +6,7 @@ from functools import partial
 from typing import NamedTuple
 
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.errors import PathExists
+from iotdb_cluster.errors import BelowSeries, PathExists
 from iotdb_cluster.pending import gather
 from iotdb_cluster.protocol.payloads.schemas import decode_schemas
 from iotdb_cluster.server.query.context import QueryContext
@@ -20,7 +20,6 @@ from iotdb_cluster.types.hash_order import tree_order
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.helpers.name_caches import with_names
 from iotdb_cluster.types.identity import GroupId
-from iotdb_cluster.types.messages.old_wording import below_series
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, split_series
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.schema import TimeseriesSchema
@@ -157,7 +156,7 @@ class CatalogReader:
         found = await self.find([*above, path], frozenset(above))
         for other in above:
             if any(known.path == other for known in found[other]):
-                raise below_series(split_series(path)[0], other)
+                raise BelowSeries.of(split_series(path)[0], other)
         if any(len(nodes_of(known.path)) > len(nodes) for known in found[path]):
             raise PathExists(f"series {path}: the path has series below it or is a database")
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
-from iotdb_cluster.errors import NotReady
+from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.pending import gather
 from iotdb_cluster.server.query.scan.devices import ReadGrants
 from iotdb_cluster.server.query.scan.listings import ListingReader
@@ -153,6 +153,5 @@ async def _version_of_group(finder: RouteFinder, routes: Routes, group: GroupId)
         return member.store.schema.version
     version = (await finder.ask_for_series(routes, group, [], slots)).schema_version
     if version is None:
-        # A node of 0.12.0 sends none until it has applied its meta log. Delete when the minimum format is 13.
-        raise NotReady(f"a member of the data group of header {group} is still starting: try again")
+        raise MalformedInput(f"a member of the data group of header {group} has named no version of its schema")
     return version

@@ -23,7 +23,6 @@ from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.scan_progress import ScanProgress
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, empty_page
 from iotdb_cluster.types.devices import DeviceScan
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.path_columns import depths_of, paths_at
@@ -170,8 +169,6 @@ async def _scan_once(
     await finder.members.catch_up([home.group])
     member = finder.members.find(home.group)
     if member is None:
-        if not supports(state.format, Feature.SPARSE_PAGES):  # Delete when the minimum format is 13.
-            request = replace(request, scan=replace(scan, takes_sparse_pages=False))
         _, page = await node.ask_remote_member(node.calls.scan_devices, request, context)
         return ScannedDevices(positions, page)
     await check_readable(node, member, request.slots, context.deadline, is_strong=context.is_strong)

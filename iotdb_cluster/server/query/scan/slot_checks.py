@@ -17,7 +17,6 @@ from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.topology.hashing import SLOT_COUNT, slot_of
 from iotdb_cluster.types.buckets import BUCKETS, buckets_of
 from iotdb_cluster.types.identity import GroupId, Slot
-from iotdb_cluster.types.messages.old_wording import MOVE, SLOT
 from iotdb_cluster.types.paths import nodes_of, split_series
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.schema import TimeseriesSchema
@@ -41,12 +40,12 @@ async def check_readable(
         if state.is_fenced:
             fenced.append(state)
         elif not state.is_serving:
-            raise SlotMoving(f"{SLOT} {slot} is not read in the data group of header {member.group}")
+            raise SlotMoving(f"slot {slot} is not read in the data group of header {member.group}")
     if fenced and is_strong:
         await node.cluster.catch_up(deadline)
     for state in fenced:
         if not node.cluster.state.moves.is_readable_behind_fence(state.move):
-            raise SlotMoving(f"{MOVE} {state.move} took slots from the data group of header {member.group}")
+            raise SlotMoving(f"move {state.move} took slots from the data group of header {member.group}")
 
 
 def _check_same_time(state: MetaState, member: DataGroupMember, slots: set[Slot]) -> None:
@@ -71,7 +70,7 @@ def check_held(member: DataGroupMember, slots: Iterable[Slot]) -> None:
     """Raise `SlotMoving` if the group gave up one of these hash slots during a read, which may then be incomplete."""
     for slot in slots:
         if not member.slots.states.state_of(slot).is_held:
-            raise SlotMoving(f"{SLOT} {slot} has left the data group of header {member.group}")
+            raise SlotMoving(f"slot {slot} has left the data group of header {member.group}")
 
 
 def check_known(member: DataGroupMember, slots: Container[Slot], slot_count: int) -> None:

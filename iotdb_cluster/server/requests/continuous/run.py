@@ -36,14 +36,13 @@ from iotdb_cluster.server.requests.sessions import Login, Session
 from iotdb_cluster.server.requests.widening import TypeChange, Widening
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.rules import CURRENT
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.patterns import BELOW, overlap
 from iotdb_cluster.types.plans import ChangePropertiesPlan, PlanKind, RefuseEarlierRunsPlan
 from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import TAG
 from iotdb_cluster.types.spans import ALL_TIMES
-from iotdb_cluster.types.write_rules import RESULT_WRITES, writes_of_run
+from iotdb_cluster.types.write_rules import writes_of_run
 
 log = structlog.get_logger()
 
@@ -80,9 +79,7 @@ class ContinuousQueryRun:
         self._group_client = group_client
         self._writes = Writes(node.context, node.cluster, group_client, limits_databases=False)
         self._delete_times = partial(delete_times, replace(node, group_client=group_client))
-        state = node.cluster.ready_state()
-        # Delete when the minimum format is 13: the rules without an index.
-        self._rules = writes_of_run(state.applied) if supports(state.format, Feature.RUN_INDEXES) else RESULT_WRITES
+        self._rules = writes_of_run(node.cluster.ready_state().applied)
         self._into = SelectInto(node, self._writes, context, self._rules)
 
     async def targets(self) -> RunTargets:

@@ -308,14 +308,14 @@ def blocks_of_plans(rows: Sequence[InsertPlan]) -> RowBlocks:
     )
 
 
-def with_exact_texts(rows: RowBlocks, rules: Rules, *, prefers_double: bool = False) -> RowBlocks:
+def with_exact_texts(rows: RowBlocks, rules: Rules) -> RowBlocks:
     """Mark untyped blocks so that leaders refuse numbers with a `rounding_error`, if the dialect demands that.
 
-    With `prefers_double`, their whole numbers also create DOUBLE series.
+    In the current dialect, their whole numbers also create DOUBLE series, as those of an INSERT do.
     """
     if rules.rounds_integers:
         return rows
-    exact = CURRENT_TEXT_WRITES if prefers_double else EXACT_TEXT_WRITES
+    exact = EXACT_TEXT_WRITES if rules.inserts_texts else CURRENT_TEXT_WRITES
     blocks = [
         PlacedBlock(replace(each.block, rules=exact), each.rows)
         if each.block.has_sparse_texts or (each.block.untyped and len(each.block.untyped) == len(each.block.table))

@@ -25,7 +25,6 @@ from iotdb_cluster.server.requests.statements.update_context import UpdateContex
 from iotdb_cluster.server.requests.watches import watching
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.sql.statements import DeleteByValue
-from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.span_lists import DeletedTimes
 from iotdb_cluster.types.spans import Span
@@ -64,7 +63,6 @@ class ValueDelete:
     async def carry_out(self) -> None:
         """Delete the matching rows. After an error, some may be deleted, and the statement can be repeated."""
         points = self._statement.points
-        self._node.cluster.ready_state().require(Feature.LISTED_DELETES)
         deletes = DeleteStatements(self._update)
         if not deletes.check_times(points):
             return

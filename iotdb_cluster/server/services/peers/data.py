@@ -124,12 +124,7 @@ class DataService(RaftService):
         return structs.PullSnapshotResp(snapshotBytes=snapshots or None)
 
     async def offer_store(
-        self,
-        header: structs.Node,
-        at_least: int,
-        committed: structs.CommittedHistory | None,
-        is_paged: bool | None,
-        caller: Caller,
+        self, header: structs.Node, at_least: int, committed: structs.CommittedHistory | None, caller: Caller
     ) -> bytes:
         """Make the data files of this node's replica available for download, and return the snapshot of them.
 
@@ -161,10 +156,10 @@ class DataService(RaftService):
         unless the log has an install with that digest.
         """
         member = self._member_here(header)
-        install = member.installs.find(move, digest, None if caller.peer is None else caller.peer.identifier)
+        install = member.installs.find(move, digest)
         record = self._node.cluster.state.moves.record(move)
         if install is not None:
-            offered = member.offers.offer_install(install, is_paged=bool(is_paged))
+            offered = member.offers.offer_install(install)
         elif digest is not None:
             raise RequestError(f"the log of data group {member.group} does not hold this install of move {move} here")
         elif record is None or record.move.role_of(member.group) is None:
@@ -172,7 +167,7 @@ class DataService(RaftService):
         else:
             check_offer(member.store, self._node.cluster.state, record.move)
             deadline = self._read_deadline()
-            offered = await member.offers.offer_move(record, deadline, fenced=fenced, is_paged=bool(is_paged))
+            offered = await member.offers.offer_move(record, deadline, fenced=fenced)
         return structs.PullMoveAnswer(content=offered.data, paths=list(offered.paths))
 
     async def committed_history(self, header: structs.Node | None, caller: Caller) -> structs.CommittedHistory:

@@ -19,7 +19,6 @@ from iotdb_cluster.errors import (
     TypeChanged,
 )
 from iotdb_cluster.server.query.context import QueryTooLong
-from iotdb_cluster.types.messages.old_wording import kind_by_wording
 
 _CLASSES: Mapping[int | None, type[RequestError]] = {
     each.kind: each
@@ -37,13 +36,8 @@ _CLASSES: Mapping[int | None, type[RequestError]] = {
 
 
 def typed_error(code: int, message: str, kind: int | None) -> RequestError | None:
-    """Rebuild an error from another node as an instance of its own exception class, or return None if that is unknown.
-
-    The class is recognized by its number `kind`, or else by the code and the wording of the message.
-    """
+    """Rebuild an error from another node as an instance of the class of its `kind`, or return None if it has none."""
     if Overloaded.matches(code, message):
         return Overloaded(message)
-    # A node of 0.12.0 names no kind until it has applied its meta log, so the wording must decide then.
-    # Delete when the minimum format is 13.
-    error_class = _CLASSES.get(kind) or _CLASSES.get(kind_by_wording(code, message))
+    error_class = _CLASSES.get(kind)
     return None if error_class is None else error_class(message)

@@ -35,15 +35,15 @@ from iotdb_cluster.server.query.remote.last_point_bytes import decode_last_point
 from iotdb_cluster.server.query.result_bytes import PackedRows
 from iotdb_cluster.server.services import convert
 from iotdb_cluster.server.services.convert import ordinal
-from iotdb_cluster.server.services.devices import scan_of
 from iotdb_cluster.server.services.peers.calls import PeerCalls
 from iotdb_cluster.server.services.peers.raft import Caller
 from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints
 from iotdb_cluster.topology.hashing import SLOT_COUNT
-from iotdb_cluster.types.devices import DeviceScan
+from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 from iotdb_cluster.types.lost_files import DatabaseChanges
+from iotdb_cluster.types.paths import stored_nodes, stored_path
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.status.refused_writes import RefusedWrite
 
@@ -153,7 +153,7 @@ class RemoteFragments:
         arguments = (user, query_id, kill)
         found = await self._peers.transport.call(at, Port.DATA, "runningQueries", arguments, timeout_ms)
         return [
-            RunningQuery(each.id, each.started, each.elapsed_ms, each.statement, each.user, each.address)
+            RunningQuery(each.id, each.started, each.elapsed_ms, each.statement, each.user or "", each.address or "")
             for each in found
         ]
 
@@ -194,7 +194,7 @@ class FragmentService:
         return structs.FindSeriesAnswer(schemas=answer.found, schema_version=answer.schema_version)
 
     async def scan_group(self, request: structs.ScanGroupRequest, caller: Caller) -> bytes:
-        scan = scan_of(request.scan) if request.whole_scan is None else decode_scan(request.whole_scan)
+        scan = _scan_of(request.scan) if request.whole_scan is None else decode_scan(request.whole_scan)
         asked = ScanRequest(
             *_read(request),
             database=request.database,
@@ -265,6 +265,17 @@ class _ReadStruct(Protocol):
 
 def _read(request: _ReadStruct) -> tuple[GroupId, str, int]:
     return convert.group_of(request.header), request.consistency, request.deadline_ms
+
+
+def _scan_of(request: structs.DeviceScan) -> DeviceScan:
+    return DeviceScan(
+        devices=[stored_path(device) for device in request.devices],
+        measurements=None if request.measurements is None else frozenset(stored_nodes(request.measurements)),
+        first=request.first,
+        last=request.last,
+        rows=ordinal(RowChoice, request.rows, "choice of rows"),
+        resume=request.resume,
+    )
 
 
 def _scan_struct(scan: DeviceScan) -> structs.DeviceScan:

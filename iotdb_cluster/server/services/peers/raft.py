@@ -50,7 +50,6 @@ from iotdb_cluster.server.services.peers.trust import accepts_empty_secret
 from iotdb_cluster.tls import is_issued_for
 from iotdb_cluster.topology.zones import IDENTIFIERS
 from iotdb_cluster.types import paths
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, Node, NodeId, host_of
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.plans import PlanKind, SetTtlPlan
@@ -279,14 +278,11 @@ class RaftService:
             return structs.ProposeAnswer(statuses=[], not_leader=True, leader=self._leader_struct(refusal.leader))
         except RequestError as error:
             outcomes = [error] * len(request.plans)
-        names_series = supports(self._node.cluster.state.format, Feature.NAMED_SERIES_ABOVE)
         refused = [
             each
             for plan, outcome in enumerate(outcomes)
             if isinstance(outcome, RowsNotWritten)
-            for each in refused_rows(
-                plan, {row: error for error, rows in outcome.refusals for row in rows}, names_series=names_series
-            )
+            for each in refused_rows(plan, {row: error for error, rows in outcome.refusals for row in rows})
         ]
         statuses = [status_of(outcome) for outcome in outcomes]
         kinds: dict[int, int] = {

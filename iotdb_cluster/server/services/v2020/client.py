@@ -256,7 +256,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
         checked = self._node.cluster.state
         check_field_count(len(request.measurements))
         device = await self._writable(session, request)
-        prefers_double = self._clients.prefers_double(session)
+        prefers_double = not session.rules.inserts_texts
         plan = row_plan(device, request.timestamp, request.measurements, request.values, prefers_double=prefers_double)
         if session.rules.rounds_integers or not any(map(may_not_fit, request.values)):
             encoded = encode_plan(plan)
@@ -298,7 +298,8 @@ class ClientService(ClientCalls[structs.TSStatus]):
         self, request: structs.TSInsertInBatchReq | RowBatch, session: Session
     ) -> structs.TSExecuteInsertRowInBatchResp | EncodedResult:
         """Write rows of any devices, with a status for each. Rows of the same device take effect in their order."""
-        rows = rows_of_request(request, allows_sparse=self._clients.allows_sparse_texts(session))
+        # A sparse block of texts cannot carry the rules that round integers.
+        rows = rows_of_request(request, allows_sparse=not session.rules.rounds_integers)
         refused = await self._clients.insert_rows(rows, session)
         if refused:
             raise PartsRefused(refused.values(), answer_to_rows(rows.count, refused))

@@ -17,14 +17,20 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.errors import MetadataRefused, PathExists, PathNotFound, RequestError, StorageGroupUnknown
+from iotdb_cluster.errors import (
+    BelowSeries,
+    MetadataRefused,
+    PathExists,
+    PathNotFound,
+    RequestError,
+    StorageGroupUnknown,
+)
 from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WideKeys, WidenedSeries, wide_keys
 from iotdb_cluster.storage.timeseries.schema.branches import NO_BRANCH, Branch
 from iotdb_cluster.storage.timeseries.schema.sizes import branch_bytes, device_bytes
 from iotdb_cluster.storage.timeseries.schema.templates import NO_MEASUREMENTS, Template, TemplateChange, Templates
 from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
-from iotdb_cluster.types.messages.old_wording import below_series
 from iotdb_cluster.types.paths import (
     ROOT,
     WILDCARD,
@@ -423,7 +429,7 @@ class SchemaTree:
             above, last = split_series(above)
             other = self.devices.get(above)
             if other is not None and last in other.template.measurements:
-                raise below_series(device, series_path(above, last))
+                raise BelowSeries.of(device, series_path(above, last))
 
     def _check_measurement(self, database: str, device: str, measurement: str) -> None:
         """Raise `PathExists` if the series exists, or if its path is `database` or has a device at or below it."""

@@ -122,9 +122,9 @@ DISCARD_BUG = Bug("log_keeps_installs_whose_files_are_gone", LoggedInstalls, "la
 def _staging_record_is_served() -> Bug:
     """A member serves the bulk that it has recorded, and pulls a move again after a start."""
 
-    def offer_install(self: FileOffers, install: GroupStep, *, is_paged: bool = False) -> Any:
+    def offer_install(self: FileOffers, install: GroupStep) -> Any:
         content = self._member.store.moves.staging(install.move).content()
-        return self._offer_staged(install.move, content, is_paged=is_paged)
+        return self._offer_staged(install.move, content, is_paged=not install.names_files)
 
     second = Bug("logged_move_is_pulled_again", LoggedInstalls, "has_move", lambda self, move: False, 0)
     return Bug("staging_record_is_served", FileOffers, "offer_install", offer_install, budget=5, also=second)

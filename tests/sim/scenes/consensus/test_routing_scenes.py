@@ -18,8 +18,6 @@ from iotdb_cluster.server.requests.ingest.layout import blocks_of_plans
 from iotdb_cluster.server.requests.sessions import Login, Session
 from iotdb_cluster.server.requests.writes import row_plan
 from iotdb_cluster.server.services.current.writes import CurrentWriteService
-from iotdb_cluster.server.services.peers import calls as peer_calls
-from iotdb_cluster.server.services.peers.error_kinds import typed_error
 from iotdb_cluster.sql.rules import CURRENT, PLAIN_2020
 from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.schema import DataType
@@ -100,20 +98,12 @@ def reworded_errors():
         yield
 
 
-@contextmanager
-def errors_without_kinds():
-    """Errors arrive as a node of 0.12.0 sends them before it has applied its meta log."""
-    # Delete when the minimum format is 13.
-    with patch.object(peer_calls, "typed_error", lambda code, message, kind: typed_error(code, message, None)):
-        yield
-
-
-@pytest.fixture(params=[errors_without_kinds, reworded_errors])
-def scene(request):
-    """Four nodes with a point in each database. Either the words or the kind of an error must be enough."""
+@pytest.fixture
+def scene():
+    """Four nodes with a point in each database. The kind of an error must be enough, whatever its words are."""
     scene = MovingScene(4, databases=8).boot()
     scene.write_everywhere()
-    with request.param():
+    with reworded_errors():
         yield scene
 
 

@@ -13,7 +13,7 @@ from iotdb_cluster.server.requests.watches import DatabaseWatch
 from iotdb_cluster.storage.timeseries.watches import Watches
 from tests.sim.cluster.moving_scene import new_session
 from tests.sim.cluster.query_scene import COARSE, COARSE_MS, FINE, FINE_MS, QueryScene
-from tests.sim.cluster.two_sites import SOURCE, TARGET, Site, TwoSites
+from tests.sim.cluster.two_sites import SOURCE, Site, TwoSites
 
 pytestmark = pytest.mark.slow
 
@@ -188,26 +188,6 @@ def test_hundreds_of_ranges_cause_a_flush_and_the_rewrite_that_ends_their_deleti
         catalog.root.deletions,
         sum(file.rows for file in catalog.file_sets[SOURCE].between()),
     )
-
-
-class OldSite(Site):
-    """Its nodes run the previous release, so the cluster stays at format 12."""
-
-    def boot(self):
-        for node in self.nodes:
-            node.old_starts = 1
-        return super().boot()
-
-
-def test_before_format_13_the_statement_is_refused_and_a_centre_gets_a_plan_for_each_range():
-    sites = TwoSites(centre=OldSite(TARGET, seed="centre"))
-    sites.edge.put("pump.bar", [10, 30], BAD)
-    sites.edge.put("pump.bar", [20])
-    sites.once(deletes=True)
-    assert "finish the upgrade" in run_once(sites.centre, DELETE.replace(SOURCE, TARGET)).message
-    sites.edge.sql(DELETE)
-    sites.once(deletes=True)
-    assert [20] == times_of(sites.centre)
 
 
 def test_two_tiers_of_queries_follow_and_keep_the_results_between_the_points():

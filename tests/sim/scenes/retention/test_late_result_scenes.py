@@ -1,7 +1,7 @@
 """A write of results that arrives late does not bring back the result of a window that a DELETE has emptied."""
 
 from contextlib import contextmanager
-from unittest.mock import PropertyMock, patch
+from unittest.mock import patch
 
 import pytest
 
@@ -12,10 +12,8 @@ from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
 from iotdb_cluster.server.requests.into.select_into import SelectInto
 from iotdb_cluster.server.requests.regions import to_database
-from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.plans import PlanKind, RefuseEarlierRunsPlan
-from tests.sim.cluster.node import SimNode
 from tests.sim.cluster.query_scene import FINE, FINE_MS, QueryScene
 
 pytestmark = pytest.mark.slow
@@ -173,18 +171,3 @@ def test_no_caller_can_make_a_database_refuse_results():
     plan = encode_plan(RefuseEarlierRunsPlan("root.raw", 1 << 62))
     sending = parts.writes.execute(PlanKind.REFUSE_EARLIER_RUNS, "root.raw", plan, parts.node.context.write_deadline())
     assert "only a continuous query" in outcome_of(scene, sending).message
-
-
-def test_a_cluster_of_the_previous_format_gets_no_index_of_a_run():
-    with (
-        patch.object(SimNode, "newest_format", PropertyMock(return_value=MINIMUM_FORMAT)),
-        patch("iotdb_cluster.protocol.payloads.blocks.writes_of_run") as decode_index,
-    ):
-        scene = with_results(nodes=1)
-        empty_window(scene, scene.start)
-    scene.sql("FLUSH")
-    node = scene.leader().node
-    assert MINIMUM_FORMAT == node.cluster.state.format
-    assert {scene.start + FINE_MS: 1} == scene.points("root.fine.d")
-    decode_index.assert_not_called()
-    assert {0} == {each.least_run_index for member in node.groups for each in member.store.files.manifest.databases}
