@@ -162,14 +162,21 @@ def test_only_lines_that_can_never_be_written_are_dropped_and_named(
 
 
 @pytest.mark.parametrize(("path", "status"), [("/write", 400), ("/api/v2/write", 202), ("/api/v3/write_lp", 202)])
+@pytest.mark.parametrize("agent", ["Telegraf/1.37.2 Go/1.25", "telegraf"])
 def test_a_partial_write_succeeds_only_for_the_outputs_of_telegraf_that_would_stall(
-    http: Http, session: Session, database: str, path: str, status: int
+    http: Http, session: Session, database: str, path: str, status: int, agent: str
 ) -> None:
     target, lines = {"db": database, "bucket": database, "precision": "ms"}, f"m v=1 1\n{database}"
-    answer = http.post(path, lines, headers=ROOT | {"User-Agent": "Telegraf/1.37.2 Go/1.25"}, **target)
+    answer = http.post(path, lines, headers=ROOT | {"User-Agent": agent}, **target)
     assert (status, [(1, 1.0)]) == (answer.status, rows(session, database, "m.v"))
     assert database in str(list(session.query("SHOW REFUSED WRITES")))
     assert 400 == http.post(path, lines, **target).status
+
+
+def test_a_partial_write_has_the_words_of_influxdb_3_on_its_route(http: Http, database: str) -> None:
+    answer = http.post("/api/v3/write_lp", "m v=1 1\noops", db=database, precision="ms")
+    assert answer.json["error"].startswith("partial write of line protocol occurred: line 2: ")
+    assert [2] == [line["line_number"] for line in answer.json["data"]]
 
 
 def test_lines_with_other_tag_keys_are_other_series(http: Http, session: Session, database: str) -> None:
