@@ -89,12 +89,13 @@ def mqtt(
     from iotdb_cluster.apps.import_export.importer.sources.text_file import encoding_named
     from iotdb_cluster.apps.mqtt.broker import BrokerSettings
     from iotdb_cluster.apps.mqtt.mapping import Mapping
+    from iotdb_cluster.apps.mqtt.times import checked_time_format
     from iotdb_cluster.apps.mqtt.topics import Template, without_share
 
     host, port, has_tls = _parse_broker(broker)
     if not has_tls and (broker_ca_file or broker_cert_file or broker_key_file):
         raise CommandRefused(f"{broker}: has no TLS, so it takes no certificates; write mqtts:// for TLS")
-    _check_options(broker_protocol, topic, skip_topic or [], time_format)
+    _check_options(broker_protocol, topic, skip_topic or [])
     path = stored_path(prefix)
     if path != ROOT:
         check_device(path)
@@ -103,7 +104,7 @@ def mqtt(
         Template(template),
         encoding=encoding_named(encoding),
         time_keys=time_key or None,
-        time_format=time_format,
+        time_format=checked_time_format(time_format),
         zone=zone_of(zone_named(time_zone)),
         is_zone_given=bool(time_zone),
         takes_any_time=any_time,
@@ -133,9 +134,8 @@ def mqtt(
     _subscribe(settings, mapping, node, user, password, is_named=bool(client_id), is_dry_run=dry_run)
 
 
-def _check_options(broker_protocol: str, topics: list[str], skipped_topics: list[str], time_format: str) -> None:
+def _check_options(broker_protocol: str, topics: list[str], skipped_topics: list[str]) -> None:
     from iotdb_cluster.apps.mqtt.broker import PROTOCOLS
-    from iotdb_cluster.apps.mqtt.times import check_time_format
     from iotdb_cluster.apps.mqtt.topics import check_filter
 
     if broker_protocol not in PROTOCOLS:
@@ -144,7 +144,6 @@ def _check_options(broker_protocol: str, topics: list[str], skipped_topics: list
         check_filter(topic)
     for topic in skipped_topics:
         check_filter(topic, "--skip-topic")
-    check_time_format(time_format)
 
 
 def _subscribe(

@@ -15,6 +15,8 @@ from iotdb_cluster.apps.import_export.importer.cells.times import TimeReader
 from iotdb_cluster.client.tables import local_times
 from iotdb_cluster.client.tables.given_times import read_single_times
 from iotdb_cluster.client.tables.local_times import RepeatedHours, offset_at, place_local_times
+from iotdb_cluster.client.tables.write_checks import CheckedRows, WriteChoices, check_rows
+from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.precision import Precision
 
 MINUTE, HOUR = 60_000, 3_600_000
@@ -149,3 +151,15 @@ def test_daily_rows_get_no_warning_where_the_clocks_skip_midnight(zone, day):
         assert not len(read_single_times(rows, ZoneInfo(zone), Precision.MS).clock_changes.skipped)
     hours = pd.date_range(days[0], days[-1], freq="h", unit="ms")
     assert 1 == len(place(hours.asi8, zone)[1].skipped)
+
+
+@pytest.mark.parametrize(
+    ("clocks", "advice"),
+    [("01:45 02:00 03:00 03:15", "the logger has summer time"), ("01:45 02:00 02:15 02:30", r"time_zone='\+01:00'")],
+)
+def test_a_fixed_offset_is_advised_only_if_the_rows_do_not_follow_summer_time(clocks, advice):
+    zone = ZoneInfo("Europe/Berlin")
+    times = read_single_times([datetime.fromisoformat(f"2024-03-31 {at}") for at in clocks.split()], zone, Precision.MS)
+    rows = CheckedRows(times, ["root.a.b"], None, lambda rows: iter(()))
+    with pytest.raises(ValueRefused, match=advice):
+        check_rows(rows, zone, Precision.MS, WriteChoices(), refuses_late_times=True)

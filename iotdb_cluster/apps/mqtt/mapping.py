@@ -4,9 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, tzinfo
 
-from iotdb_cluster.apps.import_export.importer.cells.time_patterns import has_year
 from iotdb_cluster.apps.mqtt.topics import Template, covers
-from iotdb_cluster.errors import CommandRefused
 
 TIME_KEYS = ("timestamp", "Timestamp", "time", "Time", "ts")
 VALUE_KEYS = ("value", "Value", "v")
@@ -34,6 +32,7 @@ class Mapping:
     them then gets no notice about a missing key.
     """
     time_format: str = ""
+    """A format that `times.checked_time_format` has returned, or "" to detect the format of each timestamp."""
     zone: tzinfo = UTC
     is_zone_given: bool = False
     takes_any_time: bool = False
@@ -49,13 +48,6 @@ class Mapping:
     reads_line_protocol: bool = True
     skipped_topics: Sequence[str] = ()
     """The filters of the topics whose messages are acknowledged, but not stored."""
-
-    def __post_init__(self) -> None:
-        if "%" in self.time_format and not has_year(self.time_format):
-            raise CommandRefused(
-                f"--time-format {self.time_format!r}: has no year. Pass a format with %Y, or --time-key '', which "
-                "stores the time of arrival"
-            )
 
     def skips(self, topic: str) -> bool:
         return any(covers(each, topic) for each in self.skipped_topics)

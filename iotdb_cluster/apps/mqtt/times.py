@@ -9,7 +9,7 @@ import numpy as np
 import pyarrow as pa
 
 from iotdb_cluster.apps.import_export.importer.cells.dates import ORDERS
-from iotdb_cluster.apps.import_export.importer.cells.time_patterns import strptime_pattern
+from iotdb_cluster.apps.import_export.importer.cells.time_patterns import has_year, in_basic_codes, strptime_pattern
 from iotdb_cluster.apps.import_export.importer.cells.times import EXCEL, UNITS, TimeReader, is_pattern
 from iotdb_cluster.apps.import_export.importer.layout import shown
 from iotdb_cluster.apps.import_export.importer.time_columns import Content, content_of
@@ -57,11 +57,18 @@ _ANY_MOMENT = datetime(2001, 2, 3, 4, 5, 6, tzinfo=UTC)
 _NAIVE_1970 = datetime(1970, 1, 1)  # noqa: DTZ001 - local times have no zone
 
 
-def check_time_format(form: str) -> None:
-    """Raise `CommandRefused` for an invalid `--time-format`, with which every message would lose its timestamp."""
+def checked_time_format(given: str) -> str:
+    """Return a `--time-format` in basic codes. Refuses an invalid one, with which no message would have a timestamp."""
+    form = in_basic_codes(given)
+    if "%" in form and not has_year(form):
+        raise CommandRefused(
+            f"--time-format {given!r}: has no year. Pass a format with %Y, or --time-key '', which stores the time of "
+            "arrival"
+        )
     if is_pattern(form) and not _is_valid_pattern(strptime_pattern(form)):
         known = ", ".join([*ORDERS, *UNITS, EXCEL])
-        raise CommandRefused(f"--time-format {form!r}: pass one of {known}, or codes such as %d.%m.%Y %H:%M:%S")
+        raise CommandRefused(f"--time-format {given!r}: pass one of {known}, or codes such as %d.%m.%Y %H:%M:%S")
+    return form
 
 
 def _is_valid_pattern(pattern: str) -> bool:

@@ -17,6 +17,7 @@ import pyarrow as pa
 from numpy.typing import NDArray
 
 from iotdb_cluster.client.tables.single_passes import HourNeighbours, SinglePass, judge_single_pass
+from iotdb_cluster.client.tables.summer_time import SummerTimeEvidence
 from iotdb_cluster.types.dates.datetimes import datetime_at
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.precision import Precision
@@ -139,6 +140,7 @@ class RepeatedHours:
     """The least and the greatest local time of the table so far."""
     doubts: HourDoubts = field(default_factory=HourDoubts)
     """Set by `settle`."""
+    summer_time: SummerTimeEvidence = field(default_factory=SummerTimeEvidence)
     _first_skipped: int | None = None
     _are_daily: bool = True
     _neighbours: HourNeighbours = field(default_factory=HourNeighbours)
@@ -168,7 +170,9 @@ class RepeatedHours:
             self._first_skipped = int(skipped[0])
         self._are_daily = self._are_daily and _are_midnights(local, precision)
         self.knows_direction |= bool((later <= times).any())
-        return self.choose(local, times, later, precision, _device_numbers(devices, len(local)))
+        times = self.choose(local, times, later, precision, _device_numbers(devices, len(local)))
+        self.summer_time.take(local, times, precision)
+        return times
 
     def choose(
         self,
@@ -397,6 +401,8 @@ class ClockChanges(NamedTuple):
     """True if the repeated rows do not clearly tell which hour each one is in."""
     not_repeated: int | None = None
     """As in `HourDoubts`."""
+    has_summer_time: bool = False
+    """True if some rows are `skipped` or `not_repeated`, although others show that the logger has summer time."""
 
 
 def is_skipped(moment: datetime, zone: tzinfo) -> bool:
@@ -432,7 +438,8 @@ def place_local_times(
     if len(skipped) and _are_midnights(local, precision):
         skipped = NO_ROWS  # Where the clocks skip midnight, the day rightly begins after the change.
     if not len(repeated) or _are_being_measured(times[repeated], later[repeated], precision):
-        return times, ClockChanges(skipped)
+        has_summer_time = bool(len(skipped)) and _show_summer_time(local, times, precision)
+        return times, ClockChanges(skipped, has_summer_time=has_summer_time)
     # Equal neighbours are two hours only in hourly data. Otherwise they are rather two rows of one moment.
     are_hourly = len(np.unique(local[repeated] % (precision.per_day // 24))) <= 1
     numbers = devices()
@@ -448,7 +455,15 @@ def place_local_times(
     hours.settle()
     doubts = hours.doubts
     is_guessed = doubts.is_out_of_order or doubts.is_unclear or doubts.is_partial
-    return times, ClockChanges(skipped, repeated, is_guessed, doubts.not_repeated)
+    is_in_doubt = bool(len(skipped)) or doubts.not_repeated is not None
+    has_summer_time = is_in_doubt and _show_summer_time(local, times, precision)
+    return times, ClockChanges(skipped, repeated, is_guessed, doubts.not_repeated, has_summer_time)
+
+
+def _show_summer_time(local: NDArray[np.int64], times: NDArray[np.int64], precision: Precision) -> bool:
+    evidence = SummerTimeEvidence()
+    evidence.take(local, times, precision)
+    return evidence.is_found
 
 
 def _are_being_measured(first: NDArray[np.int64], second: NDArray[np.int64], precision: Precision) -> bool:

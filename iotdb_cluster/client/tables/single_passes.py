@@ -45,7 +45,7 @@ def judge_single_pass(
     has_several = len(inside) > 1
     # A table that is sorted by its local times has both hours without a step back.
     may_have_both_hours = len(local) >= 2 * len(inside)
-    if after and not may_have_both_hours and _keep_their_pace(np.diff([*before, *inside, *after]), hour):
+    if after and not may_have_both_hours and keep_their_pace(np.diff([*before, *inside, *after]), hour):
         if before:
             return SinglePass.NO_SUMMER_TIME
         if has_several or begins_table:
@@ -53,7 +53,7 @@ def judge_single_pass(
     return SinglePass.EITHER_HOUR if has_several and begins_table else SinglePass.NOTHING
 
 
-def _keep_their_pace(steps: NDArray[np.int64], hour: int) -> bool:
+def keep_their_pace(steps: NDArray[np.int64], hour: int) -> bool:
     """Tell whether rows with these steps between them are so dense or so regular that each hour must have some."""
     return bool(steps.max() <= max(_DENSE_STEP_SHARE * hour, _JITTER * min(int(steps.min()), hour)))
 

@@ -19,6 +19,7 @@ from iotdb_cluster.client.tables.collisions import (
 )
 from iotdb_cluster.client.tables.given_times import GivenTimes, read_single_times
 from iotdb_cluster.client.tables.local_times import (
+    ClockChanges,
     ends_repeated_hour,
     is_skipped,
     offset_at,
@@ -234,7 +235,7 @@ class _Wording:
         return (
             f"the local times of {self._count(len(changes.skipped))} do not exist, because the clocks skip them on "
             f"{self._text(time)[:10]}. These rows would be stored after the change of the clocks. "
-            f"{_advice_on_fixed_zone(winter)}"
+            f"{_advice_on_zone(changes, winter)}"
         )
 
     def hour_not_repeated(self) -> str | None:
@@ -244,7 +245,8 @@ class _Wording:
         winter = offset_at(time // self.precision.per_second, self.zone)
         return (
             f"the clocks repeat an hour on {self._text(time)[:10]}, but the local times of the rows do not. The rows "
-            f"before that change may be stored too early, with a false gap after them. {_advice_on_fixed_zone(winter)}"
+            f"before that change may be stored too early, with a false gap after them. "
+            f"{_advice_on_zone(changes, winter)}"
         )
 
     def guessed_hours(self) -> str | None:
@@ -276,7 +278,9 @@ class _Wording:
             return advice_on_precision(self.precision, finer)
         if changes is not None:
             if np.isin(rivals, changes.skipped).any():
-                return "The clocks skip an hour there: give the zone of the logger"
+                return (
+                    f"The clocks skip an hour there{'' if changes.has_summer_time else ': give the zone of the logger'}"
+                )
             if np.isin(rivals, changes.repeated).any():
                 return (
                     "The clocks repeat an hour there. Pass the rows in the order in which they were measured, or with "
@@ -303,7 +307,12 @@ class _Wording:
         return exact_time_text(time, self.zone, self.precision) or str(time)
 
 
-def _advice_on_fixed_zone(winter: str) -> str:
+def _advice_on_zone(changes: ClockChanges, winter: str) -> str:
+    if changes.has_summer_time:
+        return (
+            "The other rows show that the logger has summer time, so correct these rows, or pass the times with their "
+            f"offsets from UTC. {_ENDS_OF_INTERVALS}"
+        )
     return (
         f"If the logger has no summer time, give its zone, as in Session(..., time_zone='{winter}') or "
         f"frame.tz_localize('{winter}'). {_ENDS_OF_INTERVALS}"

@@ -12,6 +12,7 @@ from iotdb_cluster.apps.mqtt.decoder import Decoder
 from iotdb_cluster.apps.mqtt.mapping import Mapping
 from iotdb_cluster.apps.mqtt.message import PAYLOAD_MAX_BYTES
 from iotdb_cluster.apps.mqtt.remarks import About
+from iotdb_cluster.apps.mqtt.times import checked_time_format
 from iotdb_cluster.apps.mqtt.topics import Template, check_filter, without_covered, without_share
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.types.precision import Precision
@@ -389,7 +390,13 @@ def test_a_time_format_may_give_the_digits_of_the_fraction():
 
 def test_a_time_format_without_a_year_is_refused():
     with pytest.raises(CommandRefused, match="has no year"):
-        Mapping("root.p", time_format="%d %b %H:%M")
+        checked_time_format("%d %b %H:%M")
+
+
+def test_a_time_format_with_short_codes_keeps_the_afternoon():
+    sent = message('{"ts": "11/14/2023 10:13:20 PM", "v": 1}')
+    expected = printed(message('{"ts": "2023-11-14T22:13:20Z", "v": 1}'))
+    assert expected == printed(sent, time_format=checked_time_format("%m/%d/%Y %T %p"))
 
 
 @pytest.mark.parametrize("text", ["", "a/#/b", "a#", "a/b+"])

@@ -132,9 +132,9 @@ def _candidates(layout: Layout, columns: dict[str, pa.Array], free_count: int) -
             continue
         if begins_with_readings(column, needs_fraction=True):
             continue
-        distinct = column.drop_null().unique()
-        texts = as_texts([distinct[:50]]).to_pylist()
-        is_ids = all(text.strip().isdecimal() for text in texts)
+        distinct = pc.utf8_trim_whitespace(as_texts([column.drop_null().unique()])).unique()
+        texts = distinct[:50].to_pylist()
+        is_ids = all(map(str.isdecimal, texts))
         has_unit = len(texts) > 1 and all(re.match(r"\S*\d \D", text) for text in texts) and are_quantities(texts)
         if not is_ids and (has_unit or are_times_or_prices(texts)):
             continue
@@ -151,7 +151,7 @@ def _candidates(layout: Layout, columns: dict[str, pa.Array], free_count: int) -
         if may_vary and (
             is_names or is_paths or (is_ids and (2 * len(distinct) <= len(column) or _NAME_WORD.fullmatch(name)))
         ):
-            is_short = pc.max(pc.utf8_length(as_texts([distinct]))).as_py() <= 100
+            is_short = pc.max(pc.utf8_length(distinct)).as_py() <= 100
             is_repeated = 2 * len(distinct) <= len(column) or len(column) == SAMPLE_ROWS
             found.append(Candidate((name,), is_likely, is_names and is_short and is_repeated))
     found.sort(key=lambda each: (not each.is_likely, not each.is_safe, not _NAME_WORD.fullmatch(each.names[0])))

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 
 import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from iotdb_cluster.apps.import_export.importer.cells.values import begins_with_readings, is_placeholder
 from iotdb_cluster.apps.import_export.importer.columns import is_series_heading
@@ -117,7 +118,8 @@ class IdColumn:
         if len(self.ids) > _IDS_MAX:
             return
         order = np.argsort(rows.keys, kind="stable")
-        cells = rows.batch.columns[self.place].cast(pa.string()).fill_null("").dictionary_encode()
+        cells = pc.utf8_trim_whitespace(rows.batch.columns[self.place].cast(pa.string()).fill_null(""))
+        cells = cells.dictionary_encode()
         codes = cells.indices.to_numpy()[rows.places[order]]
         keys, times = rows.keys[order], rows.times[order]
         used, counts = np.unique(codes, return_counts=True)
@@ -129,12 +131,16 @@ class IdColumn:
         self.changes += len(steps)
         self.steps += [np.count_nonzero(steps > 0), np.count_nonzero(steps < 0)]
 
+    def names(self) -> list[str]:
+        """List the ids without the placeholders for a missing value, such as `-`. `NA` may be the name of a place."""
+        return [name for name in self.ids if name == "NA" or (name and not is_placeholder(name))]
+
     def repeats(self, rows: int) -> bool:
         """Tell whether the column has several ids, with at least two of the `rows` per id on average.
 
         It must also have fewer than `_IDS_MAX` ids.
         """
-        return 1 < len(self.ids.keys() - {""}) <= min(rows // 2, _IDS_MAX - 1)
+        return 1 < len(self.names()) <= min(rows // 2, _IDS_MAX - 1)
 
     def rotates(self, rows: int) -> bool:
         """True if the id changes in most rows and all ids are about equally common, as when sensors are polled.

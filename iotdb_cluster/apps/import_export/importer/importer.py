@@ -14,7 +14,6 @@ from iotdb_cluster.apps.import_export.importer.layout import (
     INFLUX,
     ImportOptions,
     Layout,
-    check_doubts,
     listed,
     printable,
     quoted,
@@ -41,6 +40,7 @@ from iotdb_cluster.apps.import_export.importer.plausibility import (
 )
 from iotdb_cluster.apps.import_export.importer.points import Names, Points
 from iotdb_cluster.apps.import_export.importer.reader import Reader, all_rows
+from iotdb_cluster.apps.import_export.importer.refusals import Refusals
 from iotdb_cluster.apps.import_export.importer.restored_keys import check_tag_keys, propose_tag_keys
 from iotdb_cluster.apps.import_export.importer.series_types import SeriesTypes, settle_thousands
 from iotdb_cluster.apps.import_export.importer.series_units import SeriesUnits
@@ -49,7 +49,7 @@ from iotdb_cluster.apps.import_export.importer.sources.open_table import open_ta
 from iotdb_cluster.apps.import_export.importer.sources.table import Table, UnreadableRow, ignore_row, sample_of
 from iotdb_cluster.apps.import_export.importer.stray_words import check_words
 from iotdb_cluster.apps.import_export.importer.summary import notes_on_repeats, summarise
-from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
+from iotdb_cluster.apps.import_export.importer.survey import ImportProfile, show_summer_time
 from iotdb_cluster.apps.import_export.importer.table_parts import TablePart, TableSource
 from iotdb_cluster.apps.import_export.importer.time_formats import find_times, is_descending
 from iotdb_cluster.apps.import_export.importer.unused_options import check_options
@@ -238,34 +238,52 @@ class _Planner:
         if self._divide_joined_files(plan, options, zone) | (has_choice and self._keep_results_apart(plan)):
             plan, suggestion = self._best_plan()
         self._show(plan)
-        if plan.types.needs_check:
+        if plan.types.needs_check and not plan.types.problems:
             # This pass converts the values. Rows that it sets aside no longer decide the types of other series.
             plan = self._plan([each.reader for each in plan.surveys])
             self._show(plan)
+        # If the times are misread, the other checks would only find false reasons.
         for survey in plan.surveys:
             check_times(survey, options)
-            layout = survey.reader.layout
-            if survey.rows and survey.reader.times.is_local and layout.time_zone == zone and not is_zone_known:
-                raise ValueRefused(
-                    f"{layout.file}: has times without an offset, and the zone of this machine is unknown. Pass their "
-                    "zone as --time-zone"
-                )
         for line_survey in plan.line_surveys:
             check_line_times(line_survey, options)
-        self._job.units.check(plan.surveys, self._job.layouts, plan.types)
-        check_tag_keys(plan.surveys, self._paths)
-        check_results(plan.surveys)
-        check_tags(plan.surveys, self._job.layouts, is_guessed=has_choice and not options.form)
-        check_words(plan.surveys, plan.types.existing)
-        if not options.keep_last:
-            check_repeats(plan.surveys, plan.repeats, suggestion)
-            check_line_repeats(plan.line_surveys, plan.repeats)
-        check_ids(plan.surveys, self._job.layouts)
-        if has_choice and not plan.repeats.points and (doubt := doubt_on_interleaved(plan.surveys)):
-            self._job.layouts[-1].doubts.append(doubt)
-        check_doubts(self._job.layouts)
+        self._check(plan, options, suggestion, unknown_zone=None if is_zone_known else zone)
         self._job.layouts[-1].notes += notes_on_repeats(plan.repeats, plan.format_time)
         self._job.plan = plan
+
+    def _check(
+        self, plan: Plan, options: ImportOptions, suggestion: Sequence[str], *, unknown_zone: str | None
+    ) -> None:
+        """Raise one `ValueRefused` with all reasons why a plan is in doubt.
+
+        `unknown_zone` is the default zone, if that is only the machine's present offset.
+        """
+        layouts, refusals = self._job.layouts, Refusals()
+        has_choice = options.device_columns is None and not options.series_column
+        for problem in plan.types.problems[:1]:
+            refusals.add(problem)
+        for survey, layout in zip(plan.surveys, layouts, strict=False):
+            if survey.rows and layout.has_local_times and layout.time_zone == unknown_zone:
+                layout.doubts.append(
+                    "has times without an offset, and the zone of this machine is unknown. Pass their zone as "
+                    "--time-zone"
+                )
+        with refusals.collecting():
+            self._job.units.check(plan.surveys, layouts, plan.types)
+        with refusals.collecting():
+            check_words(plan.surveys, plan.types.existing)
+        # These all ask which rows share a series, so the remedy for the first one often settles the others.
+        with refusals.collecting():
+            check_tag_keys(plan.surveys, self._paths)
+            check_results(plan.surveys)
+            check_tags(plan.surveys, layouts, is_guessed=has_choice and not options.form)
+            if not options.keep_last:
+                check_repeats(plan.surveys, plan.repeats, suggestion)
+                check_line_repeats(plan.line_surveys, plan.repeats)
+            check_ids(plan.surveys, layouts)
+            if has_choice and not plan.repeats.points and (doubt := doubt_on_interleaved(plan.surveys)):
+                layouts[-1].doubts.append(doubt)
+        refusals.raise_with_doubts(layouts)
 
     def _divide_joined_files(self, plan: Plan, options: ImportOptions, zone: str) -> bool:
         """Split concatenated files into tables where a later header states another time zone or date format.
@@ -389,13 +407,10 @@ class _Planner:
             self._on_progress(Progress(done, total))
 
     def _show(self, plan: Plan) -> None:
-        """Fill in the job's layouts with what a plan has found.
-
-        Raises `ValueRefused` if there is a problem with the types.
-        """
-        self._job.layouts[:] = [*map(summarise, plan.surveys), *map(LineSurvey.summarise, plan.line_surveys)]
-        if plan.types.problems:
-            raise ValueRefused(plan.types.problems[0])
+        """Fill in the job's layouts with what a plan has found."""
+        has_summer_time = show_summer_time(plan.surveys)
+        tables = [summarise(survey, has_summer_time=has_summer_time) for survey in plan.surveys]
+        self._job.layouts[:] = [*tables, *map(LineSurvey.summarise, plan.line_surveys)]
 
 
 def _survey_of(reader: Reader, file: _File) -> ImportProfile:

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields
 from typing import Any, Self
 
+from iotdb_cluster.apps.import_export.importer.cells.time_patterns import in_basic_codes
 from iotdb_cluster.apps.import_export.importer.fates import Fate
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.messages import wording
@@ -78,6 +79,7 @@ class ImportOptions:
         self.separator = _SEPARATOR_NAMES.get(self.separator, self.separator)
         if len(self.separator.encode(errors="replace")) > 1 or self.separator in ('"', "\r", "\n", "\0"):
             raise ValueRefused(f"--separator '{shown(self.separator)}': pass one ASCII character, 'tab' or 'space'")
+        self.time_format = in_basic_codes(self.time_format)
         if self.decimal not in ("", ".", ","):
             raise ValueRefused(f"--decimal '{shown(self.decimal)}': pass '.' or ','")
         if self.form not in ("", *IMPORT_FORMS):
@@ -138,6 +140,8 @@ class Layout(ImportOptions):
     """A column that is stored as a series, although it may have the fraction of the second."""
     date_form_above: str = ""
     """The form of dates that the lines above the headings state, such as `dd.mm.yyyy`."""
+    is_order_open: bool = False
+    """True if the dates fit several orders of day, month and year. `time_format` has one of them, with a doubt."""
     units: Sequence[str] = ()
     """The cells of the row of units, by the position of their column."""
     is_of_influxdb: bool = False
@@ -231,13 +235,6 @@ class Layout(ImportOptions):
     def skipping(self, place: int) -> str:
         """Return the command-line option that leaves a column out, for a message."""
         return f"--skip-column {shlex.quote(self.number_of(place))}"
-
-
-def check_doubts(layouts: Sequence[Layout]) -> None:
-    """Raise `ValueRefused` with all doubts about the first file that has any."""
-    for layout in layouts:
-        if layout.doubts:
-            raise ValueRefused(f"{layout.file}: {'. Also, '.join(dict.fromkeys(layout.doubts))}. Nothing was written")
 
 
 def time_options(names: Sequence[str]) -> str:

@@ -110,7 +110,7 @@ def _check_ids(survey: ImportProfile, column: IdColumn, layout: Layout) -> None:
     if not others or not is_possible:
         return
     name = layout.name_of(column.place)
-    examples = listed(sorted(column.ids.keys() - {""})[:4])
+    examples = listed(sorted(column.names())[:4])
     doubt = (
         f"the rows of {examples} in the column '{shown(name)}' take turns in time, and go "
         f"into the same series. If they are different sensors, pass {_options_for(layout, name)}"

@@ -13,7 +13,7 @@ from iotdb_cluster.apps.import_export.importer.layout import TOOL, ImportOptions
 from iotdb_cluster.apps.import_export.importer.lines.line_survey import LineSurvey
 from iotdb_cluster.apps.import_export.importer.overlaps import Repeats
 from iotdb_cluster.apps.import_export.importer.sources.table import ignore_row
-from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
+from iotdb_cluster.apps.import_export.importer.survey import ImportProfile, show_summer_time
 from iotdb_cluster.apps.import_export.importer.time_columns import YEAR_S, advice_on_start
 from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
 from iotdb_cluster.client.tables.collisions import unit_that_keeps_apart
@@ -96,10 +96,14 @@ def check_repeats(surveys: Sequence[ImportProfile], repeats: Repeats, suggestion
         return
     reader, rows = surveys[0].reader, sum(each.rows for each in surveys)
     time_s = repeats.row_example.time // reader.precision.per_second
-    winter = offset_before_gap(time_s, reader.times.zone) if reader.times.is_local else ""
+    has_skipped_times = any(survey.reader.times.hours.first_skipped is not None for survey in surveys)
+    winter = offset_before_gap(time_s, reader.times.zone) if has_skipped_times else ""
     first_s = surveys[0].first // reader.precision.per_second
     zone = zone_that_repeats(time_s, reader.times.zone, first_s) if reader.times.is_local else ""
-    if winter:
+    if winter and (show_summer_time(surveys) or "time_zone" not in reader.layout.given):
+        # Unless the zone is given, a doubt has the advice on it.
+        remedy = "A row in the hour that the clocks skip gets that time, too"
+    elif winter:
         remedy = f"The clocks skip an hour there. If the logger has no summer time, pass --time-zone={winter}"
     elif suggestion:
         options = " ".join(f"--device-column {quoted(name)}" for name in suggestion)

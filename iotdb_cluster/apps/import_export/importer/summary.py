@@ -31,6 +31,8 @@ from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
 from iotdb_cluster.apps.import_export.importer.zone_doubts import add_zone_doubts
 from iotdb_cluster.client.tables.local_times import offset_at, offset_before_gap
 from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.types.dates.datetimes import datetime_at
+from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import path_above
 
@@ -39,8 +41,11 @@ PREVIEW_ROWS = 5
 PREVIEW_CHARACTERS = 200
 
 
-def summarise(survey: ImportProfile) -> Layout:
-    """Return a copy of the reader's layout, completed with the counts, types, notes, doubts and first rows."""
+def summarise(survey: ImportProfile, *, has_summer_time: bool) -> Layout:
+    """Return a copy of the reader's layout, completed with the counts, types, notes, doubts and first rows.
+
+    `has_summer_time` is True if a file of the import shows that its logger follows the changes of the clocks.
+    """
     reader = survey.reader
     layout = replace(reader.layout, rows=survey.rows, has_local_times=reader.times.is_local, column_types={})
     layout.notes, layout.doubts = list(dict.fromkeys(map(printable, layout.notes))), list(layout.doubts)
@@ -63,7 +68,8 @@ def summarise(survey: ImportProfile) -> Layout:
         first_s, last_s = (time // reader.precision.per_second for time in (survey.first, survey.last))
         add_zone_doubts(layout, first_s, last_s)
     add_doubts_on_parts(layout, reader.times)
-    for doubt in _doubts_on_clock_changes(reader):
+    # In another order of day and month, other rows would meet a change of the clocks.
+    for doubt in () if layout.is_order_open else _doubts_on_clock_changes(reader, has_summer_time=has_summer_time):
         layout.doubt(doubt, settled_by="time_zone")
     if survey.rounded:
         layout.doubts.append(doubt_on_rounded(survey.rounded))
@@ -117,21 +123,26 @@ def _may_have_thousands(survey: ImportProfile) -> bool:
     return is_unclear and not survey.reader.times.thousands and not survey.reader.layout.decimal
 
 
-def _doubts_on_clock_changes(reader: Reader) -> Iterator[str]:
+def _doubts_on_clock_changes(reader: Reader, *, has_summer_time: bool) -> Iterator[str]:
     """Yield the reasons why local times may be stored an hour off because the clocks change."""
     hours, zone, per_second = reader.times.hours, reader.times.zone, reader.precision.per_second
+
+    def advice_on_zone(winter: str) -> str:
+        if has_summer_time:
+            return f"The other rows show that the logger has summer time, so --time-zone={reader.layout.time_zone}"
+        return f"If the logger has no summer time, pass --time-zone={winter}; --time-zone={reader.layout.time_zone}"
+
     if (time := hours.first_skipped) is not None:
-        winter = offset_before_gap(time // per_second, zone) or "OFFSET"
+        winter = offset_before_gap(time // per_second, zone)
+        local = f"{datetime_at(time // per_second, zone_of(winter)):, such as %Y-%m-%d %H:%M}" if winter else ""
         yield (
-            f"some local times do not exist, because the clocks skip them. If the logger has no summer time, pass "
-            f"--time-zone={winter}; --time-zone={reader.layout.time_zone} stores them after the change, such as at "
-            f"{reader.format_time(time)}"
+            f"some local times do not exist, because the clocks skip them{local}. {advice_on_zone(winter or 'OFFSET')} "
+            f"stores them after the change, such as at {reader.format_time(time)}"
         )
     elif (time := hours.doubts.not_repeated) is not None:
         yield (
-            f"the clocks repeat an hour on {reader.format_time(time)[:10]}, but the local times do not. If the logger "
-            f"has no summer time, pass --time-zone={offset_at(time // per_second, zone)}; "
-            f"--time-zone={reader.layout.time_zone} stores the rows with a gap of an hour there"
+            f"the clocks repeat an hour on {reader.format_time(time)[:10]}, but the local times do not. "
+            f"{advice_on_zone(offset_at(time // per_second, zone))} stores the rows with a gap of an hour there"
         )
     advice = f"give the times with offsets, or accept that with --time-zone={reader.layout.time_zone}"
     if hours.doubts.is_out_of_order:

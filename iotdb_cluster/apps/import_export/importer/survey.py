@@ -251,6 +251,11 @@ class ImportProfile:
                 found.odd = rows.batch.record(rows.places[at][odd[0]])[0], shown(str(cells[odd[0]]))
 
 
+def show_summer_time(surveys: Sequence[ImportProfile]) -> bool:
+    """Tell whether the local times of any of these files follow a change of the clocks."""
+    return any(survey.reader.times.hours.summer_time.is_found for survey in surveys)
+
+
 def _first_unclear(cells: pa.Array, kinds: Kinds) -> str:
     """Return the first number that could have either decimal mark, for a message, or "" if there is none."""
     rows = np.flatnonzero(has(kinds, kind.MAYBE_POINT | kind.MAYBE_COMMA))

@@ -2,14 +2,14 @@
 
 import re
 import shlex
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from datetime import UTC, tzinfo
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from iotdb_cluster.apps.import_export.importer.cells.dates import ORDERS, PERIODS, order_of
+from iotdb_cluster.apps.import_export.importer.cells.dates import ORDERS, PERIODS, orders_of
 from iotdb_cluster.apps.import_export.importer.cells.time_patterns import has_day, has_year
 from iotdb_cluster.apps.import_export.importer.cells.times import EXCEL, UNITS, Parts, TimeReader, as_texts, is_pattern
 from iotdb_cluster.apps.import_export.importer.cells.times_of_day import likely_steps
@@ -136,11 +136,23 @@ def _find_format(
         else:
             find_epoch_unit(layout, places[0], numbers)
         return
-    stated = stated_order(description, texts) or stated_order(layout.date_form_above, texts)
-    try:
-        layout.time_format = stated or order_of(pieces)
-    except ValueRefused as error:
-        raise ValueRefused(f"{layout.file}, column '{shown(heading)}': {error.message}") from error
+    layout.time_format = stated_order(description, texts) or stated_order(layout.date_form_above, texts)
+    if not layout.time_format:
+        _find_order(layout, heading, pieces)
+
+
+def _find_order(layout: Layout, heading: str, pieces: Iterable[pa.Array]) -> None:
+    """Set the order of day, month and year that the times show, and record a doubt if they fit several orders."""
+    orders = orders_of(pieces)
+    layout.time_format, layout.is_order_open = orders.possible[0], len(orders.possible) > 1
+    example = f"'{shown(orders.example)}' in the column '{shown(heading)}'"
+    if layout.is_order_open:
+        what = "the day or the year" if "ymd" in orders.possible else "the day or the month"
+        options = " or ".join(f"--time-format {order}" for order in orders.possible)
+        layout.doubts.append(f"{example} does not say whether {what} comes first: pass {options}")
+    elif orders.is_shown_by_midnight:
+        words = ", ".join({"d": "day", "m": "month", "y": "year"}[letter] for letter in layout.time_format)
+        layout.notes.append(f"{example} is read as {words}, because only then do the rows run on through midnight")
 
 
 def _are_dates_with_offsets(layout: Layout, texts: Sequence[str]) -> bool:

@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Iterable
 from datetime import UTC, datetime
+from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -11,7 +12,6 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.apps.import_export.importer.cells.values import mask_of
 from iotdb_cluster.apps.import_export.importer.cells.zones import PLACE
-from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.precision import Precision
 
 ORDERS = ("ymd", "dmy", "mdy")
@@ -72,6 +72,9 @@ _REWRITES = (
 _CENTURY_BEGINS = 69
 """Years of two digits are 1969 to 2068, as in POSIX."""
 _ENOUGH_DATES = 40
+_DAY_MINUTES = 1_440
+_REGULAR_STEP_FACTOR = 1.5
+"""A step between two rows counts as regular if it is at most this many times as long as the usual one."""
 
 
 def moments_of(texts: pa.Array) -> pa.StructArray:
@@ -143,15 +146,25 @@ def zones_of(parts: pa.StructArray) -> pa.Array:
     return pc.if_else(pc.equal(sign, ""), pc.if_else(pc.equal(zone, ""), place, zone), offsets)
 
 
-def order_of(pieces: Iterable[pa.Array]) -> str:
+class DateOrders(NamedTuple):
+    """The orders of day, month and year that a column of dates can have."""
+
+    possible: list[str]
+    example: str = ""
+    """The first date that does not show its own order."""
+    is_shown_by_midnight: bool = False
+    """True if the dates alone would suggest another order, or several, but the times of day decide."""
+
+
+def orders_of(pieces: Iterable[pa.Array]) -> DateOrders:
     """Find the order of day, month and year in a column, reading only until it is certain.
 
-    Raises `ValueRefused` if the whole column leaves the order ambiguous. But where no number above 12 shows the order,
-    dates with dots, such as 01.02.2024, are taken to begin with the day, unless their times of day run on from one
-    month into the next.
+    If regular rows run through midnight in exactly one order, that is the order. Otherwise, the numbers above 12
+    decide. Without any, dates with dots, such as 01.02.2024, are taken to begin with the day, unless their times of day
+    run on from one month into the next.
     """
     dates: dict[tuple[int, int, int], str] = {}
-    hours_if_mdy: set[int] = set()
+    readings = {order: _Reading() for order in ORDERS}
     for texts in pieces:
         parts = moments_of(texts)
         is_open = mask_of(parts.is_valid()) & (pc.utf8_length(_texts(parts, "first")).to_numpy() < 4)
@@ -161,23 +174,55 @@ def order_of(pieces: Iterable[pa.Array]) -> str:
         for at in np.sort(firsts).tolist():
             dates.setdefault(tuple(found[at].tolist()), texts[rows[at]].as_py().strip())
         if not dates and parts.null_count < len(parts):
-            return "dmy" if is_open.any() else "ymd"
-        if all(max(date[:2]) <= 12 for date in dates):
-            times_ms, is_valid = local_times(parts, "mdy", Precision.MS, range(1, 9999))
-            hours_if_mdy.update(np.unique(times_ms[is_valid] // 3_600_000).tolist())
-        elif len(_orders(dates)) == 1 and (len(dates) >= _ENOUGH_DATES or next(iter(dates))[2] > 99):
-            break
-    orders = _orders(dates)
-    is_continuous = len(hours_if_mdy) > 1 and np.diff(sorted(hours_if_mdy)).max() <= 12
-    if is_continuous and len(dates) > 1 and all(max(date[:2]) <= 12 for date in dates):
+            return DateOrders(["dmy" if is_open.any() else "ymd"])
+        has_long_years = any(date[2] > 99 for date in dates)
+        is_shown = any(max(date[:2]) > 12 for date in dates) and len(_orders(dates)) == 1
+        if is_shown and (has_long_years or len(dates) >= _ENOUGH_DATES):
+            return DateOrders(_orders(dates))
+        for order in ("dmy", "mdy") if has_long_years else ORDERS:
+            readings[order].take(*local_times(parts.take(rows), order, Precision.MS, range(1, 9999)))
+    if not dates:
+        return DateOrders(["ymd"])
+    orders, example = _orders(dates), next(iter(dates.values()))
+    most = max(reading.valid for reading in readings.values())
+    fitting = {order: reading for order, reading in readings.items() if reading.valid == most}
+    through_midnight = [order for order, reading in fitting.items() if reading.runs_through_midnight()]
+    if len(through_midnight) == 1 and not any(reading.is_one_day_per_month() for reading in fitting.values()):
+        return DateOrders(through_midnight, example, is_shown_by_midnight=through_midnight != orders)
+    if len(dates) > 1 and all(max(date[:2]) <= 12 for date in dates) and readings["mdy"].has_no_long_pause():
         orders = ["dmy", "mdy"]
-    if len(orders) > 1:
-        what = "the day or the year" if "ymd" in orders else "the day or the month"
-        options = " or ".join(f"--time-format {order}" for order in orders)
-        raise ValueRefused(
-            f"'{next(iter(dates.values()))[:60]}' does not say whether {what} comes first: pass {options}"
-        )
-    return orders[0] if orders else "ymd"
+    return DateOrders(orders, example)
+
+
+class _Reading:
+    """The times that a column has if its dates are read in one order."""
+
+    def __init__(self) -> None:
+        self.valid = 0
+        """The number of cells that are valid times in this order."""
+        self._minutes = np.zeros(0, np.int64)
+        """The distinct local times, in minutes since 1970 and in ascending order."""
+
+    def take(self, times_ms: NDArray[np.int64], is_valid: NDArray[np.bool_]) -> None:
+        self.valid += int(is_valid.sum())
+        self._minutes = np.union1d(self._minutes, times_ms[is_valid] // 60_000)
+
+    def runs_through_midnight(self) -> bool:
+        """Tell whether the rows mostly go on at their usual pace where the date changes."""
+        steps = np.diff(self._minutes)
+        is_new_day = np.diff(self._minutes // _DAY_MINUTES) > 0
+        if is_new_day.all():
+            return False
+        longest = min(_REGULAR_STEP_FACTOR * float(np.median(steps[~is_new_day])), _DAY_MINUTES / 2)
+        return bool(2 * np.count_nonzero(steps[is_new_day] <= longest) > np.count_nonzero(is_new_day))
+
+    def has_no_long_pause(self) -> bool:
+        return len(self._minutes) > 1 and bool(np.diff(self._minutes // 60).max() <= 12)
+
+    def is_one_day_per_month(self) -> bool:
+        """Tell whether the dates are the first days of twelve months, as in a table of each month's typical day."""
+        days = np.unique(self._minutes // _DAY_MINUTES).astype("datetime64[D]")
+        return len(days) == 12 and bool((days == days.astype("datetime64[M]")).all())
 
 
 def _orders(dates: dict[tuple[int, int, int], str]) -> list[str]:

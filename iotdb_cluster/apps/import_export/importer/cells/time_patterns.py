@@ -6,16 +6,31 @@ write one as a number without leading zeros, so that 130 is 01:30, which `strpti
 function also takes a single digit wherever two digits are too large, and so reads 2501 as 02:50:01.
 
 The pattern may give the number of digits in the fraction of a second, as in `%H%M%S%3f`.
+
+Each release of Python knows more codes. So `in_basic_codes` translates a user's pattern once into a fixed set of codes,
+and all other functions expect only these.
 """
 
 import re
+from collections import Counter
 from collections.abc import Hashable
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta
 from functools import lru_cache
 
 from iotdb_cluster.apps.import_export.importer.cells.zones import ABBREVIATION, PLACE, is_zone_name
+from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.types.messages.wording import printable
 
+_BASIC_CODES = "YymdjHIMSfpzZbBaAGVUWuw%"
+_OTHER_CODES = {
+    "F": "%Y-%m-%d", "D": "%m/%d/%y", "x": "%m/%d/%y", "T": "%H:%M:%S", "X": "%H:%M:%S", "R": "%H:%M",
+    "r": "%I:%M:%S %p", "c": "%a %b %d %H:%M:%S %Y", "e": "%d", "k": "%H", "l": "%I", "h": "%b", "P": "%p",
+    ":z": "%z", "n": " ", "t": " ",
+}  # fmt: skip
+"""What the other codes of `date` and `strftime` stand for in the C locale."""
+_CODE = re.compile(r"%[-_0^#]*(?P<width>[0-9]*)[EO]?(?P<letter>:z|.?)", re.DOTALL)
+"""Matches a code, with the flags and modifiers that matter only for writing a time."""
 _COMPACT_CLOCK = re.compile(r"(?P<whole>(?P<day>(?:%[Yymdj])*)%[HI]%M(?P<seconds>%S)?)(?:%(?P<places>[1-6])f)?")
 _ZONE = re.compile(rf"{PLACE}|(?:UTC|GMT)[-+][\d:]+|(?:(?<=T)|(?<![A-Za-z]))[A-Za-z]{{1,4}}(?![A-Za-z])")
 """Matches the words of a text that `%Z` may stand for."""
@@ -31,12 +46,38 @@ _ANY_MOMENT = datetime(LEAP_YEAR, 1, 1, tzinfo=UTC)
 _HALF_YEAR_MONTHS = 6
 
 
+def in_basic_codes(pattern: str) -> str:
+    """Translate a pattern such as `%F %-I:%M %P` into basic codes. A text without codes stays as it is.
+
+    Raises `ValueRefused` for an unknown code, and for a part of the time that the pattern has twice.
+    """
+    option = f"--time-format '{printable(pattern[:60])}'"
+
+    def translate(code: re.Match[str]) -> str:
+        letter = code["letter"]
+        if letter == "f" and re.fullmatch("[1-6]", code["width"]):
+            return f"%{code['width']}f"
+        if letter and letter in _BASIC_CODES:
+            return f"%{letter}"
+        if letter in _OTHER_CODES:
+            return _OTHER_CODES[letter]
+        known = " ".join(f"%{name}" for name in [*_BASIC_CODES, *_OTHER_CODES])
+        remedy = "For seconds since 1970, pass --time-format s" if letter == "s" else f"The codes are {known}"
+        raise ValueRefused(f"{option}: has the unknown code '{printable(code[0])}'. {remedy}")
+
+    basic = _CODE.sub(translate, pattern)
+    letters = [letter for letter in re.findall("%(.)", strptime_pattern(basic)) if letter not in "%Z"]
+    if twice := [letter for letter, count in Counter(letters).items() if count > 1]:
+        raise ValueRefused(f"{option}: has %{twice[0]} twice. Give each part of the time once")
+    return basic
+
+
 def has_year(pattern: str) -> bool:
-    return bool(_codes(pattern) & set("YyGcx"))
+    return bool(_codes(pattern) & set("YyG"))
 
 
 def has_day(pattern: str) -> bool:
-    return bool(_codes(pattern) & set("djUWVcx"))
+    return bool(_codes(pattern) & set("djUWV"))
 
 
 def _codes(pattern: str) -> set[str]:
@@ -122,6 +163,7 @@ class PatternReader:
         self._pattern = re.sub("(?:(?<=%.)|(?<![%A-Za-z]))[AP]M(?![A-Za-z])", "%p", strptime_pattern(pattern))
         self._literal_zone = _literal_zone(self._pattern)
         self._has_zone_code = "Z" in _codes(pattern)
+        self._needs_offset = "z" in _codes(pattern)
         self._clock = CompactClock.of(pattern)
         self._has_year = has_year(pattern)
         self._year = year
@@ -157,10 +199,13 @@ class PatternReader:
     def _parse(self, text: str, pattern: str, device: Hashable) -> datetime | None:
         try:
             if self._has_year:
-                return datetime.strptime(text, pattern)  # noqa: DTZ007
-            return _in_year(text, pattern, self._year_of(text, pattern, device))
+                moment = datetime.strptime(text, pattern)  # noqa: DTZ007
+            else:
+                moment = _in_year(text, pattern, self._year_of(text, pattern, device))
         except ValueError, OverflowError, re.error:
             return None
+        # Since Python 3.15, `%z` also matches an empty text.
+        return None if self._needs_offset and moment.tzinfo is None else moment
 
     def _year_of(self, text: str, pattern: str, device: Hashable) -> int:
         before = self._last.get(device)
