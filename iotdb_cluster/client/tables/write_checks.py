@@ -278,9 +278,8 @@ class _Wording:
             return advice_on_precision(self.precision, finer)
         if changes is not None:
             if np.isin(rivals, changes.skipped).any():
-                return (
-                    f"The clocks skip an hour there{'' if changes.has_summer_time else ': give the zone of the logger'}"
-                )
+                advice = "" if changes.has_summer_time else ": give the zone of the logger"
+                return f"The clocks skip an hour there{advice}"
             if np.isin(rivals, changes.repeated).any():
                 return (
                     "The clocks repeat an hour there. Pass the rows in the order in which they were measured, or with "
