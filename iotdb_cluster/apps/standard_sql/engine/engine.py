@@ -12,6 +12,7 @@ from sqlglot import exp
 from sqlglot.errors import SqlglotError
 
 from iotdb_cluster.apps.standard_sql.engine.binder import QueryBinder
+from iotdb_cluster.apps.standard_sql.engine.device_paths import respell_device_paths
 from iotdb_cluster.apps.standard_sql.engine.duck import Limits, error_of
 from iotdb_cluster.apps.standard_sql.engine.interruption import Interruption
 from iotdb_cluster.apps.standard_sql.engine.listings import ListingCache
@@ -244,6 +245,8 @@ class Engine:
             tree = self.extension.rewrite(tree)
         tree = with_fixed_now(tree, datetime.now(UTC))
         is_resolved = resolve_names(tree, self._resolve_known)
+        if is_resolved:
+            respell_device_paths(tree, self._resolve)
         drop_needless_widening(tree, partial(statement.types_in, schemas=self._columns_of))
         return _Prepared(tree, is_resolved)
 

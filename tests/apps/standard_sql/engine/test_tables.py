@@ -5,6 +5,7 @@ from datetime import date
 import pyarrow as pa
 import pytest
 
+from iotdb_cluster.apps.standard_sql.engine import Parameter
 from iotdb_cluster.apps.standard_sql.errors import SqlState
 from tests.apps.standard_sql.engine.rig import at, opened
 from tests.nodes.rig import one_node
@@ -35,6 +36,29 @@ def test_names_with_keys_belong_to_the_table_of_their_measurement(database):
     assert ["all_devices", "press", "all_series"] == list(database.engine.tables(database.name))
     expected = [("a", None, 1), (None, "m1", 2), (None, None, 3)]
     assert expected == database.rows("SELECT line, machine, force FROM press ORDER BY time")
+
+
+def test_a_device_is_found_by_the_path_that_iotdbs_sql_prints(database):
+    database.execute(*[f"INSERT INTO $.m.`{name}`(time, v) VALUES (1, 1)" for name in ("1", "rig-1", "a.b", "other")])
+    printed = [row[0] for row in database.session.query(f"SHOW DEVICES root.{database.name}.m.*") if "`" in row[0]]
+    assert 3 == len(printed)
+    for path in printed:
+        for query in (
+            f"SELECT count(*) FROM m WHERE device = '{path}'",
+            f"SELECT count(*) FROM all_devices WHERE device IN ('{path}', 'root.`')",
+            f"SELECT count(*) FROM all_series WHERE '{path}'::text = device",
+            f"SELECT 4 - count(*) FROM m WHERE device <> '{path}'",
+            f"WITH w AS (SELECT device AS d FROM m) SELECT count(*) FROM (TABLE w) s WHERE d = ANY (ARRAY['{path}'])",
+            f"SELECT count(CASE device WHEN '{path}' THEN v END) FROM m",
+        ):
+            assert [(1,)] == database.rows(query), query
+        assert [(1,)] == database.rows("SELECT count(*) FROM m WHERE device = $1", Parameter(path))
+
+
+def test_a_field_called_device_keeps_its_backticks(database):
+    database.session.tag_keys(f"root.{database.name}.log", ["line"])
+    database.execute("INSERT INTO $.log.a(time, `device`) VALUES (1, 'root.m.`1`')")
+    assert [(1,)] == database.rows("SELECT count(*) FROM log WHERE device = 'root.m.`1`'")
 
 
 def test_devices_without_tag_keys_are_told_apart_by_their_path(database):

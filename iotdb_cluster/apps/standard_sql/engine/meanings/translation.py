@@ -8,6 +8,7 @@ from iotdb_cluster.apps.standard_sql.engine.meanings import (
     arithmetic,
     casts,
     comparisons,
+    interval_aggregates,
     numbers,
     numerics,
     rows,
@@ -52,7 +53,7 @@ _IOTDB_RECIPES = {
 
 _RENAMED = {"json_build_object": "json_object", "json_build_array": "json_array", "btrim": "trim"}
 
-MACROS = "".join(rules.macros for rules in _ALL)
+MACROS = "".join(rules.macros for rules in _ALL) + interval_aggregates.MACROS
 
 
 def with_postgres_meanings(tree: exp.Expr, types: Types) -> exp.Expr:
@@ -67,6 +68,8 @@ def _meaning_of(node: exp.Expr, types: Types) -> exp.Expr:
     give_types(node, types)
     give_common_types(node, types)
     comparisons.give_compared_types(node, types)
+    if (aggregate := interval_aggregates.of_intervals(node, types)) is not None:
+        return aggregate
     stand_in_type = numerics.stand_in_type(node, types)
     rewritten_node = numbers.with_result_type(node, _by_its_rule(node, types))
     if stand_in_type is None:
