@@ -36,8 +36,8 @@ def status(
     from iotdb_cluster.cli.status_overview import show_overview
     from iotdb_cluster.cli.status_tables import show_details, show_status
     from iotdb_cluster.cli.target import meta_node
-    from iotdb_cluster.client.admin.health.problem import Severity
     from iotdb_cluster.client.admin.status import examine_cluster
+    from iotdb_cluster.health.problem import Severity
 
     asked = meta_node(meta)
     cluster = examine_cluster(asked)

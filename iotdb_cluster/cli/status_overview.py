@@ -13,8 +13,8 @@ from iotdb_cluster.cli.status_tables import (
     show_refused_writes,
 )
 from iotdb_cluster.cli.tables import titled_table
-from iotdb_cluster.client.admin.health.problem import Severity, duration_text
 from iotdb_cluster.client.admin.status import ClusterStatus
+from iotdb_cluster.health.problem import Severity, duration_text
 from iotdb_cluster.types.helpers.sizes import size_text
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.messages.wording import counted

@@ -12,9 +12,9 @@ from rich.table import Column, Table
 from rich.text import Text
 
 from iotdb_cluster.cli.tables import number_columns, titled_table
-from iotdb_cluster.client.admin.health.problem import Severity, duration_text
 from iotdb_cluster.client.admin.status import ClusterStatus, GroupStatus, NodeStatus
 from iotdb_cluster.client.connections.failover import Address
+from iotdb_cluster.health.problem import Severity, duration_text
 from iotdb_cluster.system.manual import with_manual_paths
 from iotdb_cluster.types.dates.datetimes import time_text
 from iotdb_cluster.types.helpers.sizes import MIB

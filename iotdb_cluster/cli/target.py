@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any
 from iotdb_cluster.cli.local.single_node import configured_among
 from iotdb_cluster.cli.options import complain
 from iotdb_cluster.client.admin.calls import ask_health, ask_quorum
-from iotdb_cluster.client.admin.health.cluster_checks import WAY_OUT
 from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
 from iotdb_cluster.client.connections.failover import Address, parse_address, parse_addresses
 from iotdb_cluster.client.connections.statuses import had_no_effect
@@ -25,6 +24,7 @@ from iotdb_cluster.errors import (
     TlsFailed,
     Unreachable,
 )
+from iotdb_cluster.health.cluster_checks import WAY_OUT
 from iotdb_cluster.protocol.wire.codec import ApplicationError
 from iotdb_cluster.server.node.configuration.config import load
 from iotdb_cluster.settings import Settings

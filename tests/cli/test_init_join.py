@@ -11,9 +11,9 @@ from typer.testing import CliRunner
 
 from iotdb_cluster.cli.local import joining_configuration
 from iotdb_cluster.cli.main import app
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.server.node.certificates import node_certificates
 from iotdb_cluster.server.node.configuration.config import load
 from iotdb_cluster.server.node.configuration.config_text import as_yaml, with_settings

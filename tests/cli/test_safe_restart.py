@@ -5,9 +5,9 @@ from itertools import combinations
 import pytest
 
 from iotdb_cluster.cli.local.safe_restart import DECISION_S, TURN_S, RestartWatch
-from iotdb_cluster.client.admin.health.problem import Problem, Severity
 from iotdb_cluster.client.admin.status import ClusterStatus, NodeStatus
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.health.problem import Problem, Severity
 from iotdb_cluster.types.formats import MINIMUM_FORMAT
 
 START_S = 1_800_000_001.0

@@ -5,11 +5,11 @@ from contextlib import ExitStack
 import pytest
 
 from iotdb_cluster.client.admin.calls import ask_health
-from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.jobs import JobReporter
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.health.checks import find_problems
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.types.status.jobs import JobStatus
 from tests.client.internal import internal
 from tests.nodes.rig import new_nodes, running, wait_for

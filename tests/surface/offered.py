@@ -23,9 +23,9 @@ import typer.main
 import iotdb_cluster
 from iotdb_cluster import errors
 from iotdb_cluster.apps.gateway.monitoring import MEANINGS
-from iotdb_cluster.client.admin.health.checks import CHECKS
-from iotdb_cluster.client.admin.health.problem import Problem
 from iotdb_cluster.client.admin.status import CopyStatus, MoveStatus
+from iotdb_cluster.health.checks import CHECKS
+from iotdb_cluster.health.problem import Problem
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.status import report
 from tests.apps.backup.conftest import Server

@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.cluster.controllers.purges import LEFTOVER_CHECK_MS
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
+from iotdb_cluster.health.checks import find_problems
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.conftest import each_hash_once, no_garbage_collection

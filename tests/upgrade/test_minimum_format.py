@@ -6,10 +6,10 @@ from itertools import count
 
 import pytest
 
-from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.cluster.controllers import loop
 from iotdb_cluster.errors import NotReady
+from iotdb_cluster.health.checks import find_problems
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.storage.logstore.identity import IdentityStore
 from iotdb_cluster.types.entries import EntryKind
 from iotdb_cluster.types.formats import MINIMUM_FORMAT, NEWEST_FORMAT

@@ -25,7 +25,7 @@ READERS = {
 """The modules that read stored data of older formats, with what they need them for."""
 
 GREETERS = {
-    "client/admin/health/survey.py",
+    "health/survey.py",
     "protocol/rpc/nodes.py",
     "types/introduction.py",
     "types/status/report.py",

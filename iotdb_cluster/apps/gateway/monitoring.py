@@ -19,10 +19,10 @@ from iotdb_cluster.apps.gateway.health_checks import LIVE, READY, Check
 from iotdb_cluster.apps.gateway.requests import Call
 from iotdb_cluster.apps.gateway.surveys import Surveyor
 from iotdb_cluster.client.admin.calls import ask_health
-from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.problem import Severity
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import NoLeader, RequestError
+from iotdb_cluster.health.checks import find_problems
+from iotdb_cluster.health.problem import Severity
 from iotdb_cluster.types.status.report import SECONDS, Report, Sample, group_name
 
 VERSION_FOR_INFLUX = "2.7.0"

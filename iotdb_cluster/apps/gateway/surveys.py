@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import cache, partial
 
 from iotdb_cluster.client.admin.calls import ask_health
-from iotdb_cluster.client.admin.health.progress import ProgressWatch
-from iotdb_cluster.client.admin.health.survey import HealthSurvey, take_survey
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import NoLeader, RequestError
+from iotdb_cluster.health.progress import ProgressWatch
+from iotdb_cluster.health.survey import HealthSurvey, take_survey
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.status.report import Report
 

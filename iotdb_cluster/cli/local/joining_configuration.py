@@ -22,12 +22,12 @@ from iotdb_cluster.cli.local.new_configuration import (
 from iotdb_cluster.cli.local.systemd_units import SERVICE_CONF
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.admin.changes.reports import survey_from
-from iotdb_cluster.client.admin.health.advice import advice_for, missing_majority
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
-from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import CommandRefused, NotAuthenticated, RequestError, StatusCode
+from iotdb_cluster.health.advice import advice_for, missing_majority
+from iotdb_cluster.health.survey import HealthSurvey
+from iotdb_cluster.health.zone_verdict import ZonePlan
 from iotdb_cluster.protocol.network.local_node import known_members
 from iotdb_cluster.server.node.configuration.config import Configuration, load
 from iotdb_cluster.server.node.configuration.config_text import with_settings

@@ -10,8 +10,8 @@ from iotdb_cluster.cli.local.installation import START_COMMAND, Installation
 from iotdb_cluster.cli.local.permit import identity_in, new_cluster_id, write_permit
 from iotdb_cluster.cli.local.systemd_units import SERVICE_DATA_DIR, write_units
 from iotdb_cluster.cli.local.time_unit import precision_setting
-from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.errors import ClusterError, CommandRefused
+from iotdb_cluster.health.zone_verdict import ZonePlan
 from iotdb_cluster.machine_zones import NO_ZONE, machine_zone
 from iotdb_cluster.server.node.configuration.config import YAML_NAME, files_in
 from iotdb_cluster.server.node.configuration.config_text import as_yaml

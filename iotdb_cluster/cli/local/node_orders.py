@@ -13,11 +13,11 @@ from iotdb_cluster.client.admin.changes.joining import JoinWatch, is_arriving
 from iotdb_cluster.client.admin.changes.readmission import Readmission
 from iotdb_cluster.client.admin.changes.removal import Removal, RemovalResult
 from iotdb_cluster.client.admin.changes.reports import survey_from
-from iotdb_cluster.client.admin.health.advice import advice_for
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.admin.replacement_refusals import check_purpose, check_replaceable, replacement_warnings
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import CommandRefused, NodeEnded
+from iotdb_cluster.health.advice import advice_for
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.logstore.identity import Identity
 from iotdb_cluster.system.interruptions import explain_interruption

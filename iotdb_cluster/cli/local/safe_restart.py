@@ -8,11 +8,11 @@ from iotdb_cluster.cli.local.background_node import BackgroundNode
 from iotdb_cluster.cli.local.installation import has_systemd, run_tool
 from iotdb_cluster.cli.local.stop_node import stop_node
 from iotdb_cluster.cli.local.systemd_units import NODE_UNIT, SERVICE_CONF
-from iotdb_cluster.client.admin.health.problem import Problem, Severity
 from iotdb_cluster.client.admin.status import ClusterStatus, examine_cluster
 from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.health.problem import Problem, Severity
 from iotdb_cluster.server.node.configuration.config import load
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
 from iotdb_cluster.system.interruptions import explain_interruption

@@ -4,10 +4,10 @@ A removal cannot be undone. The Thrift method takes the only node at an address 
 that the cluster does not know, so the commands identify the member themselves before they send anything.
 """
 
-from iotdb_cluster.client.admin.health.advice import advice_for
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.health.advice import advice_for
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.messages.wording import counted
 

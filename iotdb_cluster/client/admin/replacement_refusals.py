@@ -5,15 +5,15 @@ A node follows the record, whatever it was started with. So a command that would
 
 from collections.abc import Callable
 
-from iotdb_cluster.client.admin.health.advice import (
+from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.health.advice import (
     advice_for,
     cancellation,
     missing_majority,
     running_partner,
     step_before_replacing,
 )
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
-from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.topology.zones import LEAST_REPLICAS
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.messages.wording import counted

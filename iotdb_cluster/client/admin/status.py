@@ -6,15 +6,15 @@ from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
 from iotdb_cluster.client.admin.calls import ask_health, ask_quorum, ask_report, refusal_at
-from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.copy_texts import missing_bytes
-from iotdb_cluster.client.admin.health.problem import Problem
-from iotdb_cluster.client.admin.health.progress import ProgressWatch
-from iotdb_cluster.client.admin.health.survey import GroupSurvey, HealthSurvey, take_survey
-from iotdb_cluster.client.admin.health.zone_checks import survives_zone_loss, verdict
-from iotdb_cluster.client.admin.health.zone_verdict import zones_in
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import CommandRefused, NotAuthenticated, RequestError
+from iotdb_cluster.health.checks import find_problems
+from iotdb_cluster.health.copy_texts import missing_bytes
+from iotdb_cluster.health.problem import Problem
+from iotdb_cluster.health.progress import ProgressWatch
+from iotdb_cluster.health.survey import GroupSurvey, HealthSurvey, take_survey
+from iotdb_cluster.health.zone_checks import survives_zone_loss, verdict
+from iotdb_cluster.health.zone_verdict import zones_in
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Term, address_text
 from iotdb_cluster.types.messages.wording import counted

@@ -1,6 +1,6 @@
 """The status of a node for people and tools: the JSON of the extension call `report`.
 
-A node reports only facts that it knows itself. Tools combine the reports of several nodes, and `client/admin/health`
+A node reports only facts that it knows itself. Tools combine the reports of several nodes, and the package `health`
 judges them. Readers ignore unknown fields, and earlier releases send fewer, so a new field needs a default.
 """
 

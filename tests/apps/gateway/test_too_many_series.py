@@ -13,10 +13,10 @@ from iotdb_cluster.apps.mqtt.decoder import Decoder
 from iotdb_cluster.apps.mqtt.mapping import Mapping
 from iotdb_cluster.apps.mqtt.session import SubscriberSession
 from iotdb_cluster.apps.mqtt.sinks import ClusterSink
-from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.health.checks import find_problems
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.storage.timeseries.store_schema import StoreSchema
 from tests.apps.backup.conftest import Server
 from tests.apps.gateway.rig import gateway, metrics

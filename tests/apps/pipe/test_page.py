@@ -2,7 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.client.admin.health.pipe_checks import drop_advice
+from iotdb_cluster.health.pipe_checks import drop_advice
 from tests.apps.pipe.rig import EIGHT, SOURCE, TARGET, Command, Site, pipe_line, sending, site
 from tests.certificates import issued
 from tests.nodes.rig import IP

@@ -7,10 +7,10 @@ import pytest
 from rich.console import Console
 
 from iotdb_cluster.cli.status_overview import show_overview
-from iotdb_cluster.client.admin.health.advice import advice_for
-from iotdb_cluster.client.admin.health.steps import Action
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.admin.status import merge_reports
+from iotdb_cluster.health.advice import advice_for
+from iotdb_cluster.health.steps import Action
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.status.report import MoveReport, Report, SnapshotReport

@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.client.admin.health.checks import CHECKS, find_problems
-from iotdb_cluster.client.admin.health.problem import Severity
-from iotdb_cluster.client.admin.health.progress import ProgressWatch
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.admin.status import merge_reports
+from iotdb_cluster.health.checks import CHECKS, find_problems
+from iotdb_cluster.health.problem import Severity
+from iotdb_cluster.health.progress import ProgressWatch
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.types.formats import MINIMUM_FORMAT, NEWEST_FORMAT
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.status.report import (

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from iotdb_cluster.client.admin.health import space_checks
 from iotdb_cluster.clock import MonotonicClock
+from iotdb_cluster.health import space_checks
 from iotdb_cluster.server.node.reports.kept_directories import KeptDirectories
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.types.disk import Wait, WaitingSpace, summed_by_wait

@@ -5,11 +5,11 @@ from itertools import combinations
 
 import pytest
 
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
-from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.client.admin.status import merge_reports
 from iotdb_cluster.cluster.metagroup.membership.majorities import checked_change
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.health.survey import HealthSurvey
+from iotdb_cluster.health.zone_verdict import ZonePlan
 from iotdb_cluster.protocol.payloads.roster import remove_node_payload
 from iotdb_cluster.topology.moves import MoveBook
 from iotdb_cluster.topology.roster import Roster

@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
+from iotdb_cluster.health.checks import find_problems
+from iotdb_cluster.health.survey import HealthSurvey
 from tests.sim.cluster.query_scene import TTL_CHECK_MS, QueryScene
 
 HOUR_MS = 3_600_000

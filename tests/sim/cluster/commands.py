@@ -10,10 +10,10 @@ from iotdb_cluster.cli.local.node_orders import START_REFUSED, NodeOrders
 from iotdb_cluster.client.admin.changes.joining import JoinWatch
 from iotdb_cluster.client.admin.changes.removal import Removal, RemovalResult
 from iotdb_cluster.client.admin.changes.replica_count import ReplicaChange
-from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.errors import CommandRefused, NodeEnded
+from iotdb_cluster.health.checks import find_problems
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.protocol.network.local_node import members_text
 from iotdb_cluster.protocol.rpc.nodes import node_struct
 from iotdb_cluster.storage.logstore.earlier_node import has_files_of_node, set_node_aside

@@ -9,8 +9,8 @@ from dataclasses import replace
 from itertools import count
 from random import Random
 
-from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
+from iotdb_cluster.health.checks import find_problems
+from iotdb_cluster.health.survey import HealthSurvey
 from tests.sim.cluster.moving_scene import MINUTE_MS, MovingScene
 from tests.sim.cluster.world import Violated
 

@@ -13,12 +13,12 @@ from iotdb_cluster.apps.pipe.pace import Pace, Timer
 from iotdb_cluster.apps.pipe.saved_values import SavedValues
 from iotdb_cluster.apps.pipe.sender import PipeSender
 from iotdb_cluster.apps.pipe.verification import Verification
-from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.connections import logins
 from iotdb_cluster.client.connections.failover import Failover
 from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
 from iotdb_cluster.errors import OutcomeUnknown, RemoteError, Unreachable
+from iotdb_cluster.health.checks import find_problems
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.types.pipes import PipeRefused
 from tests.sim.cluster.clients import CLIENT_PORT
 from tests.sim.cluster.query_scene import QueryScene

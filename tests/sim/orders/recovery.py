@@ -1,9 +1,9 @@
 """The second half of a seed: the faults have stopped, and the operator does only what the advice says."""
 
-from iotdb_cluster.client.admin.health.address_checks import refusal_by_peers
-from iotdb_cluster.client.admin.health.advice import advice_for
-from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.steps import RESCUE, Action, wait
+from iotdb_cluster.health.address_checks import refusal_by_peers
+from iotdb_cluster.health.advice import advice_for
+from iotdb_cluster.health.checks import find_problems
+from iotdb_cluster.health.steps import RESCUE, Action, wait
 from iotdb_cluster.storage.logstore.identity import IdentityStore
 from tests.sim.cluster.commands import advised_commands
 from tests.sim.cluster.world import Violated

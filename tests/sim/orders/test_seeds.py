@@ -2,7 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.client.admin.health.steps import Action
+from iotdb_cluster.health.steps import Action
 from tests.sim.orders.run import play
 
 pytestmark = pytest.mark.slow

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import numpy as np
 
-from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.problem import Severity
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.cluster.datagroup.compaction_timing import FOLD_DELAY_MS
+from iotdb_cluster.health.checks import find_problems
+from iotdb_cluster.health.problem import Severity
+from iotdb_cluster.health.survey import HealthSurvey
 from tests.sim.cluster.clients import CLIENT_PORT
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.stories.model import HOUR_MS

@@ -8,10 +8,10 @@ from starlette.responses import JSONResponse, Response
 from iotdb_cluster.apps.gateway.health_checks import READY
 from iotdb_cluster.apps.gateway.requests import Call
 from iotdb_cluster.apps.gateway.surveys import Surveyor
-from iotdb_cluster.client.admin.health.checks import OUTAGES
-from iotdb_cluster.client.admin.health.problem import Problem
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.admin.status import status_of
+from iotdb_cluster.health.checks import OUTAGES
+from iotdb_cluster.health.problem import Problem
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.report import Report, group_name
 

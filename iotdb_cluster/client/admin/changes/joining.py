@@ -6,12 +6,12 @@ from dataclasses import dataclass
 from iotdb_cluster.client.admin.changes.reports import describe_copies, report_of, survey_from
 from iotdb_cluster.client.admin.changes.start_progress import start_progress
 from iotdb_cluster.client.admin.changes.watch import POLL_S, ChangeWatch
-from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.client.admin.replacement_refusals import check_purpose
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import (
     CommandRefused,
 )
+from iotdb_cluster.health.zone_verdict import ZonePlan
 from iotdb_cluster.system.polling import Timeout
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.messages.wording import counted

@@ -13,10 +13,6 @@ from iotdb_cluster.client.admin.changes.reports import (
     survey_from,
 )
 from iotdb_cluster.client.admin.changes.watch import CALL_TIMEOUT_MS, POLL_S, ChangeWatch, how_to_watch
-from iotdb_cluster.client.admin.health.advice import cancellation
-from iotdb_cluster.client.admin.health.steps import removal_command
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
-from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.client.admin.removal_refusals import member_to_remove, silence_text, too_few_nodes_text
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import (
@@ -27,6 +23,10 @@ from iotdb_cluster.errors import (
     StatusCode,
     Unreachable,
 )
+from iotdb_cluster.health.advice import cancellation
+from iotdb_cluster.health.steps import removal_command
+from iotdb_cluster.health.survey import HealthSurvey
+from iotdb_cluster.health.zone_verdict import ZonePlan
 from iotdb_cluster.system.interruptions import NOTHING_CHANGED
 from iotdb_cluster.system.polling import Timeout
 from iotdb_cluster.types.identity import Node, NodeId, address_text

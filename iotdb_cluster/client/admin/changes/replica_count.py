@@ -6,12 +6,12 @@ from dataclasses import dataclass, field
 from iotdb_cluster.client.admin.calls import MetaClient
 from iotdb_cluster.client.admin.changes.reports import describe_silent_members, first_report
 from iotdb_cluster.client.admin.changes.watch import CALL_TIMEOUT_MS, PASSING, POLL_S, ChangeWatch, how_to_watch
-from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import (
     CommandRefused,
     RequestError,
 )
+from iotdb_cluster.health.zone_verdict import ZonePlan
 from iotdb_cluster.system.interruptions import NOTHING_CHANGED
 from iotdb_cluster.system.polling import Timeout
 from iotdb_cluster.types.identity import address_text

@@ -3,12 +3,12 @@
 from collections.abc import Sequence
 
 from iotdb_cluster.client.admin.calls import ask_report
-from iotdb_cluster.client.admin.health.survey import HealthSurvey, take_survey
 from iotdb_cluster.client.admin.status import describe_moves
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import (
     NotAuthenticated,
 )
+from iotdb_cluster.health.survey import HealthSurvey, take_survey
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.report import MoveReport, Report

@@ -3,14 +3,14 @@
 from collections.abc import Callable, Sequence
 
 from iotdb_cluster.client.admin.changes.reports import survey_from
-from iotdb_cluster.client.admin.health import cluster_checks, group_checks, learner_checks, move_checks, series_checks
-from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.errors import (
     NoLeader,
     OutcomeUnknown,
     StatusCode,
     Unreachable,
 )
+from iotdb_cluster.health import cluster_checks, group_checks, learner_checks, move_checks, series_checks
+from iotdb_cluster.health.zone_verdict import ZonePlan
 from iotdb_cluster.system.polling import Timeout
 from iotdb_cluster.types.status.report import Report
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.cluster.controllers.leaders import pause
+from iotdb_cluster.health.checks import find_problems
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.storage.logstore.trial import TRIAL_FILE
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.status.report import Report

@@ -5,8 +5,6 @@ from random import Random
 
 import pytest
 
-from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.clock import RequestProgress
 from iotdb_cluster.cluster.controllers.leaders.link_watch import LinkWatch
 from iotdb_cluster.cluster.controllers.leaders.pause import FIRST_PAUSE_MS, GROWTH
@@ -14,6 +12,8 @@ from iotdb_cluster.cluster.controllers.moves.planner import MovePlanner
 from iotdb_cluster.cluster.raft.progress import Progress
 from iotdb_cluster.cluster.replication.raft_member import RaftMember
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.health.checks import find_problems
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.types.status.links import LARGE_PROBE_BYTES
 from iotdb_cluster.types.status.report import Report
 from tests.sim.cluster.calls import Connection

@@ -10,9 +10,6 @@ from unittest.mock import patch
 import pytest
 
 from iotdb_cluster.apps.backup.sources import RunningCluster
-from iotdb_cluster.client.admin.health import group_checks
-from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.cluster.controllers.moves.controller import MoveController
 from iotdb_cluster.cluster.controllers.purges import PurgeController
 from iotdb_cluster.cluster.datagroup import entries
@@ -21,6 +18,9 @@ from iotdb_cluster.cluster.metagroup.databases.incarnations import Dropped, Inca
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import OutcomeUnknown, SlotMoving
+from iotdb_cluster.health import group_checks
+from iotdb_cluster.health.checks import find_problems
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.databases import Databases
 from iotdb_cluster.topology.moves import MoveStep

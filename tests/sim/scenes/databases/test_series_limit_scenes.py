@@ -5,9 +5,9 @@ from unittest.mock import patch
 
 import pytest
 
-from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.health.checks import find_problems
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.server.requests.into.select_into import SelectInto
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import address_text

@@ -4,11 +4,6 @@ from random import Random
 
 import pytest
 
-from iotdb_cluster.client.admin.health import move_checks
-from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.problem import Severity
-from iotdb_cluster.client.admin.health.progress import ProgressWatch
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.repairs import repair
 from iotdb_cluster.cluster.datagroup.flush_timing import FlushReason, FlushTiming
@@ -18,6 +13,11 @@ from iotdb_cluster.cluster.raft.events import TransferLeadership
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.cluster.transfer.pull import RateLimit
 from iotdb_cluster.errors import Busy, DiskNearlyFull
+from iotdb_cluster.health import move_checks
+from iotdb_cluster.health.checks import find_problems
+from iotdb_cluster.health.problem import Severity
+from iotdb_cluster.health.progress import ProgressWatch
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.pending import pause
 from iotdb_cluster.types.identity import META_GROUP, address_text
 from iotdb_cluster.types.status.links import Links

@@ -2,8 +2,8 @@
 
 import pytest
 
-from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
+from iotdb_cluster.health.checks import find_problems
+from iotdb_cluster.health.survey import HealthSurvey
 from tests.project.test_corrections_page import steps
 from tests.sim.cluster.clock_scene import DAY_MS, HOUR_MS
 from tests.sim.cluster.rename_scene import run_rename

@@ -6,7 +6,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.topology.zones import (
     LEAST_REPLICAS,
     Place,

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator, Mapping
 
-from iotdb_cluster.client.admin.health.learner_checks import WITHOUT_ROOM
-from iotdb_cluster.client.admin.health.problem import Finding, duration_text
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
+from iotdb_cluster.health.learner_checks import WITHOUT_ROOM
+from iotdb_cluster.health.problem import Finding, duration_text
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.report import MoveReport, group_name
 

@@ -5,7 +5,6 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.types.formats import FORMAT_2, MINIMUM_FORMAT
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Term, address_text
 from iotdb_cluster.types.membership import majority_of
@@ -76,7 +75,7 @@ class HealthSurvey:
     """
 
     answers: Sequence[Report]
-    refusals: Mapping[Address, str] = field(default_factory=dict)
+    refusals: Mapping[tuple[str, int], str] = field(default_factory=dict)
     """Why the request for a report has failed at a meta port, if a cause is known, such as TLS or a failed look-up."""
     stalled_s: Mapping[NodeId | None, float] = field(default_factory=dict)
     """The groups that have committed nothing for too long.
@@ -280,14 +279,16 @@ class HealthSurvey:
 
 
 def take_survey(
-    first: Report, addresses: Callable[[HealthSurvey], Iterable[Address]], ask: Callable[[Address], Report | None]
+    first: Report,
+    addresses: Callable[[HealthSurvey], Iterable[tuple[str, int]]],
+    ask: Callable[[tuple[str, int]], Report | None],
 ) -> HealthSurvey:
     """Build a survey by collecting reports from the other members of the cluster that the report `first` describes.
 
     `addresses` returns the addresses at which the silent members of a survey may be found. A response may name more
     members or addresses, so the search continues until there is nobody left to ask.
     """
-    survey, asked = HealthSurvey([first]), set[Address]()
+    survey, asked = HealthSurvey([first]), set[tuple[str, int]]()
     while survey.silent and (new := [address for address in dict.fromkeys(addresses(survey)) if address not in asked]):
         asked.update(new)
         with ThreadPoolExecutor(max_workers=ASKED_AT_ONCE) as pool:

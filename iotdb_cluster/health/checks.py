@@ -14,7 +14,7 @@ To add one:
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from iotdb_cluster.client.admin.health import (
+from iotdb_cluster.health import (
     address_checks,
     clock_checks,
     cluster_checks,
@@ -35,8 +35,8 @@ from iotdb_cluster.client.admin.health import (
     time_zone_checks,
     zone_checks,
 )
-from iotdb_cluster.client.admin.health.problem import Finding, Problem, Severity
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
+from iotdb_cluster.health.problem import Finding, Problem, Severity
+from iotdb_cluster.health.survey import HealthSurvey
 
 
 class Check(NamedTuple):

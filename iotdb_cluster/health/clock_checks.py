@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
-from iotdb_cluster.client.admin.health.problem import Finding, about_cluster, duration_text
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
+from iotdb_cluster.health.problem import Finding, about_cluster, duration_text
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.types.dates.datetimes import utc_text
 
 

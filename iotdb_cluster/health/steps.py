@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.types.identity import Node, address_text
 
 _WITH_SYSTEMD = "With systemd, follow 'Replace a dead machine' in docs/guide/change-nodes.md in place of 'replace'"

@@ -3,8 +3,8 @@
 from collections import Counter
 from collections.abc import Iterator, Mapping
 
-from iotdb_cluster.client.admin.health.problem import Finding, about_node
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
+from iotdb_cluster.health.problem import Finding, about_node
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.links import LARGE_PROBE_BYTES

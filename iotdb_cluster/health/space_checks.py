@@ -3,8 +3,8 @@
 from collections.abc import Iterator, Mapping
 from math import ceil
 
-from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
+from iotdb_cluster.health.problem import Finding, about_node, duration_text
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.types.disk import DirectorySize, Wait, WaitingSpace
 from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.helpers.sizes import MIB, size_text

@@ -5,8 +5,8 @@ The manual describes this situation (docs/recovery.md, "All machines go back").
 
 from collections.abc import Iterator
 
-from iotdb_cluster.client.admin.health.problem import Finding, about_cluster, about_group
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
+from iotdb_cluster.health.problem import Finding, about_cluster, about_group
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.identity import address_text
 

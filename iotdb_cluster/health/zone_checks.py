@@ -5,9 +5,9 @@ They judge by the current members of the groups, not by the placement that the r
 
 from collections.abc import Iterator, Mapping
 
-from iotdb_cluster.client.admin.health.problem import Finding, about_cluster
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
-from iotdb_cluster.client.admin.health.zone_verdict import TO_ACCEPT, ZonePlan, any_of, named_zone, zone_list, zones_in
+from iotdb_cluster.health.problem import Finding, about_cluster
+from iotdb_cluster.health.survey import HealthSurvey
+from iotdb_cluster.health.zone_verdict import TO_ACCEPT, ZonePlan, any_of, named_zone, zone_list, zones_in
 from iotdb_cluster.topology.zones import vital_zones
 from iotdb_cluster.types.identity import NodeId
 

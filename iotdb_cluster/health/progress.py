@@ -10,7 +10,7 @@ import threading
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from iotdb_cluster.client.admin.health.survey import GroupSurvey, HealthSurvey
+from iotdb_cluster.health.survey import GroupSurvey, HealthSurvey
 from iotdb_cluster.types.identity import LogIndex, NodeId
 
 PATIENCE_S = 5.0

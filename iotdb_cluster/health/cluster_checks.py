@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
-from iotdb_cluster.client.admin.health.problem import Finding, about_cluster
-from iotdb_cluster.client.admin.health.steps import UPGRADE, Advice
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
+from iotdb_cluster.health.problem import Finding, about_cluster
+from iotdb_cluster.health.steps import UPGRADE, Advice
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import Node, address_text
 from iotdb_cluster.types.membership import majority_of

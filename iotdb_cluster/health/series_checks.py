@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from dataclasses import astuple
 from math import ceil
 
-from iotdb_cluster.client.admin.health.problem import Finding, about_cluster, about_node
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
+from iotdb_cluster.health.problem import Finding, about_cluster, about_node
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.status.report import CrowdedPath, SeriesReport
 

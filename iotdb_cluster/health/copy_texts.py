@@ -6,7 +6,7 @@ Several health checks share them, so that all problems use the same wording.
 from collections.abc import Sequence
 from math import ceil
 
-from iotdb_cluster.client.admin.health.survey import GroupSurvey, HealthSurvey
+from iotdb_cluster.health.survey import GroupSurvey, HealthSurvey
 from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.status.report import Report, group_name

@@ -2,11 +2,11 @@
 
 from collections.abc import Iterator
 
-from iotdb_cluster.client.admin.health.advice import advice_for_group
-from iotdb_cluster.client.admin.health.copy_texts import incomplete_text, lacks_room, missing_room_text, progress_text
-from iotdb_cluster.client.admin.health.node_checks import regressed_groups
-from iotdb_cluster.client.admin.health.problem import Finding, about_group, about_node, duration_text
-from iotdb_cluster.client.admin.health.survey import GroupSurvey, HealthSurvey
+from iotdb_cluster.health.advice import advice_for_group
+from iotdb_cluster.health.copy_texts import incomplete_text, lacks_room, missing_room_text, progress_text
+from iotdb_cluster.health.node_checks import regressed_groups
+from iotdb_cluster.health.problem import Finding, about_group, about_node, duration_text
+from iotdb_cluster.health.survey import GroupSurvey, HealthSurvey
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.report import group_name
 

@@ -2,12 +2,12 @@
 
 from collections.abc import Iterator
 
-from iotdb_cluster.client.admin.health.address_checks import refusal_by_peers
-from iotdb_cluster.client.admin.health.advice import advice_for
-from iotdb_cluster.client.admin.health.link_checks import has_dropping_link
-from iotdb_cluster.client.admin.health.problem import Finding, about_cluster, about_node, duration_text
-from iotdb_cluster.client.admin.health.steps import UPGRADE, Advice
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
+from iotdb_cluster.health.address_checks import refusal_by_peers
+from iotdb_cluster.health.advice import advice_for
+from iotdb_cluster.health.link_checks import has_dropping_link
+from iotdb_cluster.health.problem import Finding, about_cluster, about_node, duration_text
+from iotdb_cluster.health.steps import UPGRADE, Advice
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.types.dates.datetimes import utc_text
 from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from iotdb_cluster.types.identity import Node, NodeId, address_text

@@ -5,9 +5,9 @@ Every such change waits until the new members of the groups (the learners) have 
 
 from collections.abc import Iterator
 
-from iotdb_cluster.client.admin.health.copy_texts import lacks_room, missing_room_text, progress_text
-from iotdb_cluster.client.admin.health.problem import Finding, about_node
-from iotdb_cluster.client.admin.health.survey import GroupSurvey, HealthSurvey
+from iotdb_cluster.health.copy_texts import lacks_room, missing_room_text, progress_text
+from iotdb_cluster.health.problem import Finding, about_node
+from iotdb_cluster.health.survey import GroupSurvey, HealthSurvey
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.report import group_name
 

@@ -10,10 +10,10 @@ cluster. The simulated operator in `tests/sim/orders` searches for states in whi
 from collections.abc import Collection
 from typing import NamedTuple
 
-from iotdb_cluster.client.admin.health import learner_checks, move_checks, series_checks, steps
-from iotdb_cluster.client.admin.health.steps import Action, Advice, Step
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
-from iotdb_cluster.client.admin.health.zone_verdict import is_worth_replacing, zones_in
+from iotdb_cluster.health import learner_checks, move_checks, series_checks, steps
+from iotdb_cluster.health.steps import Action, Advice, Step
+from iotdb_cluster.health.survey import HealthSurvey
+from iotdb_cluster.health.zone_verdict import is_worth_replacing, zones_in
 from iotdb_cluster.topology.ring import identifiers_from
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.membership import majority_of

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator, Sequence
 
-from iotdb_cluster.client.admin.health.copy_texts import missing_room_text
-from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text, timestamp_text
-from iotdb_cluster.client.admin.health.survey import GroupSurvey, HealthSurvey
+from iotdb_cluster.health.copy_texts import missing_room_text
+from iotdb_cluster.health.problem import Finding, about_node, duration_text, timestamp_text
+from iotdb_cluster.health.survey import GroupSurvey, HealthSurvey
 from iotdb_cluster.types.damage import REWRITE_ADVICE, set_aside_advice, shell_word
 from iotdb_cluster.types.status.report import FailedJobReport, FailureCause, Report, UnavailableReport, group_name
 

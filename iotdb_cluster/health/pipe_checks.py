@@ -5,8 +5,8 @@ The checks run at both ends. A sender that is silent or waiting is reported by `
 
 from collections.abc import Iterator
 
-from iotdb_cluster.client.admin.health.problem import Finding, duration_text
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
+from iotdb_cluster.health.problem import Finding, duration_text
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.status.report import PipeReport

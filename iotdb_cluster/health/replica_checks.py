@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator, Sequence
 
-from iotdb_cluster.client.admin.health.problem import Finding, about_group, about_node, timestamp_text
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
+from iotdb_cluster.health.problem import Finding, about_group, about_node, timestamp_text
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.types.disputes import UNDECIDED_DIRECTORY
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.report import DifferenceReport, Report

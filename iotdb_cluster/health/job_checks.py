@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
-from iotdb_cluster.client.admin.health.pipe_checks import drop_advice
-from iotdb_cluster.client.admin.health.problem import Finding, duration_text
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
+from iotdb_cluster.health.pipe_checks import drop_advice
+from iotdb_cluster.health.problem import Finding, duration_text
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.types.pipes import PIPE_JOB
 from iotdb_cluster.types.status.jobs import JobTrouble
