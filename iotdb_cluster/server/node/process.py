@@ -52,6 +52,7 @@ from iotdb_cluster.server.services.peers.trust import accepts_empty_secret
 from iotdb_cluster.server.services.pipes import PipeService
 from iotdb_cluster.server.services.v2020.client import ClientService
 from iotdb_cluster.server.services.v2020.row_batches import node_codec
+from iotdb_cluster.server.services.watched_changes import WatchedChangeService
 from iotdb_cluster.settings import Settings, new_secret
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.logstore.journal import Journal
@@ -212,7 +213,11 @@ class NodeProcess:
         clients = Clients(parts.node, parts.writes, node, self._gateway_key)
         clients.statements.queries.in_standard_sql = partial(port_queries, parts.node, self._sql_link.queries)
         client = client_service(
-            ClientService(clients, node), BackupService(parts), DeviceService(clients), PipeService(clients)
+            ClientService(clients, node),
+            BackupService(parts),
+            WatchedChangeService(parts),
+            DeviceService(clients),
+            PipeService(clients),
         )
         current = current_codec(codec.limits)
         dialects = {

@@ -1,8 +1,7 @@
-"""Handles the calls of `iotdb-cluster backup`, `restore`, `publish`, `resolve` and `rename`.
+"""Handles the calls of `iotdb-cluster backup`, `restore`, `publish` and `resolve`.
 
-The privilege BACKUP allows the calls that read. Only the main account may restore, rename, or choose between
-replicas that differ. The called node passes the calls on to the members of the data groups, so a command needs only one
-client port.
+The privilege BACKUP allows the calls that read. Only the main account may restore, or choose between replicas that
+differ. The called node passes the calls on to the members of the data groups, so a command needs only one client port.
 """
 
 from collections.abc import Sequence
@@ -39,24 +38,22 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.protocol.payloads.disputes import Action, DisputeRequest, RelayedResponse
 from iotdb_cluster.protocol.payloads.periods import decode_message
-from iotdb_cluster.protocol.payloads.plans import decode_plan, target_of
+from iotdb_cluster.protocol.payloads.plans import target_of
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.payloads.records import encode_record
-from iotdb_cluster.protocol.payloads.renames import RenameRequest
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.requests.audit import audited
 from iotdb_cluster.server.requests.lost_files import record_lost_files, report_changes
 from iotdb_cluster.server.requests.permissions import Permissions
-from iotdb_cluster.server.requests.renames import RenameStep
-from iotdb_cluster.server.requests.series_copies import create_copies, send_by_region
+from iotdb_cluster.server.requests.series_copies import send_by_region
 from iotdb_cluster.server.requests.sessions import Session
 from iotdb_cluster.server.requests.statements.continuous_queries import add_query
 from iotdb_cluster.server.services.peers.raft import READ_FILE_MAX_BYTES, ClusterPorts
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Node, NodeId, address_text
-from iotdb_cluster.types.plans import CreateSeriesPlan, PlanKind
+from iotdb_cluster.types.plans import PlanKind
 
 _Step = BackupStep | RulesAdded | IncompleteRangesChanged
 
@@ -192,11 +189,6 @@ class BackupService:
             return encode_record(RelayedResponse(failure=error.message or str(error)))
         return encode_record(RelayedResponse(body))
 
-    async def rename_step(self, session_id: int, request: bytes, session: Session) -> bytes:
-        self._admitted(session, restores=True)
-        step = RenameStep(self._node, self._parts.writes, decode_message(RenameRequest, request))
-        return encode_record(await step.respond(session))
-
     def _offering_node(self, identifier: int) -> Node:
         node = self._context.address_book.find(NodeId(identifier))
         if node is None:
@@ -276,36 +268,6 @@ class BackupService:
             await send_by_region(self._node, database, plans, deadline, allows_twins=True)
 
         await self._node.group_client.retry_while_moving(attempt, deadline)
-
-    async def merge_schema(
-        self,
-        session_id: int,
-        database: str,
-        plans: Sequence[bytes],
-        limit: int | None,
-        is_dry_run: bool,
-        session: Session,
-    ) -> list[str]:
-        """Create a database and its series for the merge of a backup, as far as they are missing.
-
-        A dry run only checks the request and the user.
-
-        `limit` is the most data groups for a new database. Series whose path is taken are left out. Returns the paths
-        of the series that are created without their alias, because another series has that name.
-        """
-        deadline = self._admitted(session, restores=True)
-        await self._node.cluster.catch_up(deadline)
-        paths.check_database(database)
-        if any(target_of(plan) != (PlanKind.CREATE_SERIES, database) for plan in plans):
-            raise MalformedInput("a merge creates series of its database")
-        if is_dry_run:
-            return []
-        with audited("MergeBackup", database, session.user, session.login.address):
-            if database not in self._node.cluster.ready_state().databases:
-                await self._parts.writes.databases.create_copy(database, deadline, limit)
-                await self._node.cluster.catch_up(deadline)
-            creations = [cast(CreateSeriesPlan, decode_plan(plan)) for plan in plans]
-            return await create_copies(self._node, database, creations, deadline)
 
 
 def _names_in(step: _Step) -> list[str]:

@@ -24,6 +24,7 @@ from iotdb_cluster.server.services.devices import DeviceService
 from iotdb_cluster.server.services.methods import client_service, data_service, meta_service
 from iotdb_cluster.server.services.pipes import PipeService
 from iotdb_cluster.server.services.v2020.client import ClientService
+from iotdb_cluster.server.services.watched_changes import WatchedChangeService
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.logstore.segment import segment_name
 from iotdb_cluster.storage.logstore.settings import JournalSettings
@@ -207,7 +208,11 @@ class Process:
         parts = self.node.parts()
         clients = Clients(parts.node, parts.writes, self.node)
         client = client_service(
-            ClientService(clients, self.node), BackupService(parts), DeviceService(clients), PipeService(clients)
+            ClientService(clients, self.node),
+            BackupService(parts),
+            WatchedChangeService(parts),
+            DeviceService(clients),
+            PipeService(clients),
         )
         services = {
             settings.local_meta_port: meta_service(parts),
