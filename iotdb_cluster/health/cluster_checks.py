@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from iotdb_cluster.health.problem import Finding, about_cluster
 from iotdb_cluster.health.steps import UPGRADE, Advice
 from iotdb_cluster.health.survey import HealthSurvey
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import Node, address_text
 from iotdb_cluster.types.membership import majority_of
 from iotdb_cluster.types.messages.wording import counted
@@ -55,9 +54,7 @@ def upgrade_incomplete(survey: HealthSurvey) -> Iterator[Finding]:
     newest = max(formats.values(), default=None)
     behind = [member.identifier for member in survey.members if formats.get(member.identifier) != newest]
     remedy = f"upgrade or start {survey.addresses_of(behind)}" if behind else "it ends when all nodes have caught up"
-    # A node of format 12 knows no secret of its Linux user, but may well share it after its upgrade.
-    upgraded = {node for node, number in formats.items() if supports(number, Feature.OWNER_SECRET)}
-    if separated := {node for node in _without_common_secret(survey) if node.identifier in upgraded}:
+    if separated := _without_common_secret(survey):
         advice = _advice_on_secret(separated)
         remedy = f"{remedy}. Also {advice}" if behind else advice
     yield about_cluster(f"The cluster has format {survey.format}, and the upgrade is not complete; {remedy}.")

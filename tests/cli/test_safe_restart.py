@@ -81,6 +81,12 @@ def test_a_cluster_below_the_minimum_format_is_refused_at_once_unless_it_has_one
     assert Machine(1, lambda _: cluster_of(3, format=MINIMUM_FORMAT)).stops_at_s() < 60
 
 
+def test_the_refusal_names_what_has_kept_the_old_format():
+    cause = Problem("upgrade_incomplete", Severity.WARNING, "cluster", "Give them the same cluster_secret.")
+    with pytest.raises(CommandRefused, match="not restarted.* the same cluster_secret.* Or stop all nodes"):
+        Machine(1, lambda _: cluster_of(3, cause, format=MINIMUM_FORMAT - 1)).stops_at_s()
+
+
 def test_an_old_format_does_not_count_while_the_nodes_cannot_apply_their_logs():
     starting = cluster_of(3, problem("no_quorum", 2), format=MINIMUM_FORMAT - 1)
     assert 70 < Machine(1, lambda seconds: starting if seconds < 70 else cluster_of(3)).stops_at_s()

@@ -17,7 +17,7 @@ from iotdb_cluster.protocol.wire.codec import ApplicationError
 from iotdb_cluster.types.formats import FORMAT_11
 from tests.client.internal import internal
 
-REMEDY = r"needs nodes of release 0\.12\.0 or later: upgrade the cluster"
+REMEDY = r"needs nodes of release 0\.13\.0 or later: upgrade the cluster"
 
 
 def test_an_unknown_call_asks_for_an_upgrade(node, monkeypatch):

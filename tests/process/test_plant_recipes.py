@@ -53,9 +53,7 @@ def set_up(nodes):
         node.follow("guide/set-up.md", "On each other machine")
     first.follow("guide/set-up.md", "On any machine: check")
     for node in nodes:
-        # The `init` of 0.12.0 writes no id, so its guide has this command.
-        said = node.shell("iotdb-cluster set-cluster-id")
-        assert (node.release is None) == said.startswith("nothing to do"), said
+        assert node.shell("iotdb-cluster set-cluster-id").startswith("nothing to do")
 
 
 def set_up_alarms(first, server):

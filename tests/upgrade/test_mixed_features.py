@@ -1,4 +1,4 @@
-"""While a node of the previous release is a member, each feature works or asks for the end of the upgrade."""
+"""While a node of the previous release is a member, the features of that release work on all nodes."""
 
 import json
 from contextlib import ExitStack
@@ -23,7 +23,6 @@ from tests.upgrade.test_real_releases import THIS, TINY_LOG, groups_with
 pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(900)]
 
 PLCS, TAGS = 6, 40
-REMEDY = "finish the upgrade"
 
 
 def site(machine, database=SOURCE):
@@ -69,24 +68,15 @@ def check_followers(edge, centre, points):
         assert [] == source.rows("SHOW PIPE LOSSES") + source.rows("SHOW CQ LOSSES")
 
 
-def check_refusals(machine, is_upgraded):
-    assert REMEDY in " ".join(server(machine).refusal("rename", f"{SOURCE}.plc0", f"{SOURCE}.press", "-y").split())
-    with site(machine) as session:
-        for condition in ("tag1 > 4", f"(time = {EIGHT} OR time = {EIGHT + 12}) AND tag1 > 0"):
-            # The previous release has words of its own for these statements.
-            with pytest.raises(RequestError, match=REMEDY if is_upgraded else None):
-                session.execute(f"DELETE FROM {SOURCE}.plc0.* WHERE {condition}")
-
-
-def check_rows(machine, database, data_type):
-    """Whole numbers create series of this type in each data group, and no device may lie below them."""
+def check_rows(machine, database):
+    """Whole numbers create DOUBLE series in each data group, and no device may lie below them."""
     devices = [f"{database}.d{number}" for number in range(12)]
     with site(machine, database) as session:
         session.execute(f"CREATE DATABASE {database} WITH DATA_REGION_GROUP_NUM=3")
         session.insert_rows([(device, EIGHT, ["many"], [1]) for device in devices])
         for device in devices:
             session.insert_row(device, EIGHT, ["one"], [1])
-        assert {data_type} == {row["DataType"] for row in session.rows(f"SHOW TIMESERIES {database}.**")}
+        assert {"DOUBLE"} == {row["DataType"] for row in session.rows(f"SHOW TIMESERIES {database}.**")}
         assert 2 * len(devices) == len(session.content())
         session.execute(f"CREATE DATABASE {database}_whole")
         session.insert_row(f"{database}_whole.d", EIGHT, ["v"], [0.5])
@@ -129,7 +119,7 @@ def errors_in_log_of(machine):
     ]
 
 
-def test_features_work_or_ask_for_the_upgrade_and_the_old_node_keeps_every_point(tmp_path):
+def test_features_work_and_the_old_node_keeps_every_point(tmp_path):
     old = Release.unpacked(MINIMUM_FORMAT, tmp_path)
     machines = new, other, last = [Machine(tmp_path / f"n{number}", "127.0.0.1") for number in (1, 2, 3)]
     new.http_port = next(unused_ports())
@@ -161,7 +151,7 @@ def test_features_work_or_ask_for_the_upgrade_and_the_old_node_keeps_every_point
         check_replicas(last, SOURCE, points)
         check_followers(last, new, points)
 
-        # The query and the pipe must remove scattered results and points, for which format 13 has one entry.
+        # The query and the pipe must remove scattered results and points.
         for machine, hour in ((new, 0), (last, 2), (new, 4)):
             first = EIGHT + hour * HOUR_MS
             with site(machine) as session:
@@ -169,8 +159,7 @@ def test_features_work_or_ask_for_the_upgrade_and_the_old_node_keeps_every_point
             gone = [key for key in points if key[0].startswith("plc1.") and first <= key[1] < first + HOUR_MS]
             points = {key: points[key] for key in points.keys() - gone}
         for name, machine in (("new", new), ("old", last)):
-            check_refusals(machine, is_upgraded=machine is new)
-            check_rows(machine, f"root.rows_{name}", "INT64")
+            check_rows(machine, f"root.rows_{name}")
             check_copies(machine, name, tmp_path, points)
         check_followers(new, last, points)
         wait_until_settled(machines)
@@ -182,8 +171,8 @@ def test_features_work_or_ask_for_the_upgrade_and_the_old_node_keeps_every_point
         last.stop()
         last.start(THIS, machines, log_keep_entries=TINY_LOG)
         wait_until_settled(machines)
-        wait_for(lambda: {NEWEST_FORMAT} == {each.report().cluster_format for each in machines}, "format 13", 120)
-        check_rows(last, "root.rows_upgraded", "DOUBLE")
+        wait_for(lambda: {NEWEST_FORMAT} == {each.report().cluster_format for each in machines}, "the format", 120)
+        check_rows(last, "root.rows_upgraded")
         with site(last) as session:
             session.execute(f"DELETE FROM {SOURCE}.*.tag1 WHERE tag1 > 4")
         points = {key: value for key, value in points.items() if not (key[0].endswith(".tag1") and value > 4)}

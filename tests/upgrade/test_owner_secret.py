@@ -1,15 +1,15 @@
 """A cluster whose root has a password upgrades node by node, and then closes its ports to callers without a secret."""
 
 import signal
-import time
 from contextlib import ExitStack
 
 import pytest
 
 from iotdb_cluster import Session
-from iotdb_cluster.client.admin.status import examine_cluster
+from iotdb_cluster.cli.local.safe_restart import RestartWatch
 from iotdb_cluster.client.connections import cluster_secrets
-from iotdb_cluster.types.formats import MINIMUM_FORMAT, NEWEST_FORMAT
+from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.types.formats import FORMAT_13, MINIMUM_FORMAT, NEWEST_FORMAT
 from tests.nodes.rig import prove, refused, stock
 from tests.process.clusters import GROUPS, all_written
 from tests.process.conftest import wait_for
@@ -23,7 +23,7 @@ PASSWORD = "only ours"
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("secret", ["", "known to all three nodes"])
-def test_old_and_new_nodes_work_together_until_the_secret_is_demanded(tmp_path, monkeypatch, secret):
+def test_old_and_new_nodes_work_together_and_demand_the_secret(tmp_path, monkeypatch, secret):
     """Clients write all the time. While the releases are mixed, nodes are added, removed and replaced."""
     monkeypatch.setenv("IOTDB_CLUSTER_SECRET", secret)
     old, new = Release.unpacked(MINIMUM_FORMAT, tmp_path), Release(PROJECT, NEWEST_FORMAT)
@@ -77,27 +77,21 @@ def test_old_and_new_nodes_work_together_until_the_secret_is_demanded(tmp_path, 
             assert_nothing_is_lost(machine, writers, password=PASSWORD)
 
 
-def test_nodes_of_different_users_keep_their_format_until_they_have_a_common_secret(tmp_path, monkeypatch):
+def test_a_cluster_that_has_kept_format_12_for_lack_of_a_secret_is_told_before_a_node_stops(tmp_path, monkeypatch):
     monkeypatch.setenv("IOTDB_CLUSTER_SECRET", "")
-    old, new = Release.unpacked(MINIMUM_FORMAT, tmp_path), Release(PROJECT, NEWEST_FORMAT)
+    old, new = Release.unpacked(FORMAT_13, tmp_path), Release(PROJECT, NEWEST_FORMAT)
     machines = [Machine(tmp_path / str(number), "127.0.0.1") for number in range(3)]
+    first = machines[0]
     with ExitStack() as stack:
         stack.callback(kill_all, machines)
         for machine in machines:
+            monkeypatch.setenv("XDG_STATE_HOME", str(machine.directory / "state"))
             machine.start(old, machines)
         wait_until_settled(machines)
-        with Session(machines[0].address) as session:
+        with Session(first.address) as session:
             session.execute(f"ALTER USER root SET PASSWORD '{PASSWORD}'")
-        for machine in machines:
-            machine.stop()
-            monkeypatch.setenv("XDG_STATE_HOME", str(machine.directory / "state"))
-            machine.start(new, machines)
-            wait_until_settled(machines)
-        time.sleep(5)  # The leader would raise the format within this time.
-        status = examine_cluster((machines[0].host, machines[0].meta_port))
-        assert (MINIMUM_FORMAT, True) == (status.format, status.can_write)
-        (warning,) = [problem for problem in status.problems if problem.kind == "upgrade_incomplete"]
-        assert "the same cluster_secret" in warning.message
+        with pytest.raises(CommandRefused, match="has format 12.* not restarted.* the same cluster_secret"):
+            RestartWatch((first.host, first.meta_port), 60, print).wait_until_spared()
 
         for machine in machines:
             machine.stop()

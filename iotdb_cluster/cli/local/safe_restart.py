@@ -127,12 +127,7 @@ class RestartWatch:
         # Without a quorum, the nodes may not have applied the entry that has raised the format.
         is_format_known = all(problem.kind != "no_quorum" for problem in cluster.problems)
         if len(cluster.nodes) > 1 and is_format_known and (cluster.format or MINIMUM_FORMAT) < MINIMUM_FORMAT:
-            raise CommandRefused(
-                f"the cluster has format {cluster.format}, and only a cluster of format {MINIMUM_FORMAT} or later can "
-                f"upgrade to release {VERSION} node by node. The node was not restarted. Stop all nodes, back "
-                "them up with 'iotdb-cluster backup DEST --from-dir DATA_DIR', install this release on each, and start "
-                "them: see 'Upgrade from an older format' in docs/upgrade.md"
-            )
+            raise CommandRefused(_advice_on_old_format(cluster))
         obstacles = _messages([each for each in cluster.problems if each.subject != self._subject], "replica_copying")
         if cluster.change or cluster.moves:
             obstacles.append(f"The cluster is changing: {cluster.change or 'data moves'}.")
@@ -166,6 +161,18 @@ class RestartWatch:
                 self._say(f"waiting: {obstacles[0]}")
                 shown = wording
             self._sleep(POLL_S)
+
+
+def _advice_on_old_format(cluster: ClusterStatus) -> str:
+    """Say why a cluster cannot upgrade node by node, and what has kept its format, such as the lack of a secret."""
+    causes = "".join(f" {each.message}" for each in cluster.problems if each.kind == "upgrade_incomplete")
+    first_step = f"Its last upgrade is unfinished.{causes} Once that is done, run this command again. Or stop"
+    return (
+        f"the cluster has format {cluster.format}, and only a cluster of format {MINIMUM_FORMAT} or later can upgrade "
+        f"to release {VERSION} node by node. The node was not restarted. {first_step if causes else 'Stop'} all nodes, "
+        "back them up with 'iotdb-cluster backup DEST --from-dir DATA_DIR', install this release on each, and start "
+        "them: see 'Upgrade from an older format' in docs/upgrade.md"
+    )
 
 
 def _messages(problems: Sequence[Problem], *warnings: str) -> list[str]:
