@@ -11,6 +11,7 @@ ALL = "tests"
 
 SLOW_TESTS = {
     "iotdb_cluster/apps/backup/": "apps cli damage upgrade project sim",
+    "iotdb_cluster/apps/copying/": "apps cli damage upgrade project sim",
     "iotdb_cluster/apps/disputes/": "apps cli project sim",
     "iotdb_cluster/apps/pipe/": "apps cli upgrade project sim",
     "iotdb_cluster/apps/gateway/": "apps cli nodes project sim",

@@ -4,8 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from iotdb_cluster.apps.backup import sources
-from iotdb_cluster.apps.backup.sources import state_of
+from iotdb_cluster.apps.copying.calls import state_of
 from iotdb_cluster.apps.line_protocol.writer import LineWriter
 from iotdb_cluster.client.connections import logins
 from iotdb_cluster.client.internal_session import InternalSession
@@ -53,6 +52,6 @@ def test_a_session_notices_that_its_node_has_been_upgraded(node, monkeypatch):
 
 
 def test_no_backup_or_restore_runs_on_a_cluster_of_an_old_format(monkeypatch):
-    monkeypatch.setattr(sources, "decode_state", lambda data: MetaState(format=FORMAT_11))
+    monkeypatch.setattr("iotdb_cluster.apps.copying.calls.decode_state", lambda data: MetaState(format=FORMAT_11))
     with pytest.raises(Unsupported, match=f"format 11.*--from-dir.*{REMEDY}"):
         state_of(Mock())

@@ -23,7 +23,7 @@ TTLS_MS = {"root.raw": 10 * MINUTE_MS, "root.fine": 15 * MINUTE_MS}
 HISTORY_MS = 20 * MINUTE_MS
 
 TALKING_COMMAND = """
-from iotdb_cluster.apps.backup.sources import ClusterCalls
+from iotdb_cluster.apps.copying.calls import ClusterCalls
 from iotdb_cluster.cli.main import main
 from iotdb_cluster.protocol.payloads.periods import decode_message
 from iotdb_cluster.protocol.payloads.renames import RenameRequest

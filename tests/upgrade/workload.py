@@ -404,8 +404,7 @@ def renames_of_format_13(session, turn, address):
 def interrupted_renames_of_format_13(session, turn, address):
     """What renames leave if their commands are killed: a pending alias, a watch that has seen a write, and a seal."""
     # Earlier releases lack these modules, and import this file, too.
-    from iotdb_cluster.apps.backup.sources import ClusterCalls
-    from iotdb_cluster.apps.rename.calls import RenameCalls
+    from iotdb_cluster.apps.rename.calls import ClusterCalls, RenameCalls
     from iotdb_cluster.apps.rename.stages import PENDING_ALIAS
     from iotdb_cluster.client.connections.failover import parse_address
     from iotdb_cluster.client.connections.logins import Account

@@ -8,12 +8,12 @@ from itertools import chain
 from iotdb_cluster.apps.backup.archive import Archive, BackupGeneration
 from iotdb_cluster.apps.backup.checking import CheckPlan
 from iotdb_cluster.apps.backup.parts import BackupPart, OfferedPart, warn_of_disputes
-from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.backup.reuse import part_to_save
 from iotdb_cluster.apps.backup.rows import files_by_period
 from iotdb_cluster.apps.backup.saved_checksums import SavedChecksums
 from iotdb_cluster.apps.backup.saved_files import FILES, path_of
 from iotdb_cluster.apps.backup.sources import Source
+from iotdb_cluster.apps.copying.progress import Progress
 from iotdb_cluster.cluster.transfer.pull import discard_if_damaged
 from iotdb_cluster.errors import CommandRefused, Corruption
 from iotdb_cluster.storage.timeseries.history.tested_files import record_key

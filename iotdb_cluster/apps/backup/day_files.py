@@ -13,7 +13,6 @@ import pyarrow.parquet as pq
 
 from iotdb_cluster.apps.backup.day_columns import RESERVED_NAMES, column_names, free_name, shared_columns
 from iotdb_cluster.apps.backup.day_footers import DayFooters
-from iotdb_cluster.apps.backup.day_lists import ListedColumns
 from iotdb_cluster.apps.backup.device_tags import DeviceTags
 from iotdb_cluster.client.tables.arrow import in_pieces
 from iotdb_cluster.client.tables.parquet_footer import while_footer_fits
@@ -27,6 +26,7 @@ from iotdb_cluster.storage.columns.arrow_arrays import (
 )
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.listed_tables import ListedColumns
 from iotdb_cluster.storage.columns.mixed_numbers import in_common_type
 from iotdb_cluster.storage.columns.sparse import COLUMNS_MAX
 from iotdb_cluster.storage.columns.widening import with_moved_values

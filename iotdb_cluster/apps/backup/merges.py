@@ -14,11 +14,11 @@ from functools import partial
 import numpy as np
 
 from iotdb_cluster.apps.backup.archive import Archive, BackupGeneration, time_of
-from iotdb_cluster.apps.backup.live_database import LiveDatabase, SeriesTypes
 from iotdb_cluster.apps.backup.missing_points import MissingPoints
-from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.backup.restores import group_limit_of
 from iotdb_cluster.apps.backup.saved_rows import files_within, renamed_path, runs_in, saved_rows
+from iotdb_cluster.apps.copying.live_database import LiveDatabase, SeriesTypes
+from iotdb_cluster.apps.copying.progress import Progress
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import key_conflicts
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.sql.names import current_path_text

@@ -10,9 +10,9 @@ not support incomplete ranges, only the time up to which the backup's points had
 from collections.abc import Mapping, Sequence
 from hashlib import blake2b
 
-from iotdb_cluster.apps.backup.live_database import LiveDatabase, SeriesTypes
 from iotdb_cluster.apps.backup.parts import BackupPart, expired_times, incomplete_records
 from iotdb_cluster.apps.backup.saved_rows import files_within, renamed_path
+from iotdb_cluster.apps.copying.live_database import LiveDatabase, SeriesTypes
 from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
 from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import (

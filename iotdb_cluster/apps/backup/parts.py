@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC
 
-from iotdb_cluster.apps.backup.progress import Progress
+from iotdb_cluster.apps.copying.progress import Progress
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry

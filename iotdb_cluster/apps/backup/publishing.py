@@ -30,13 +30,13 @@ from iotdb_cluster.apps.backup.expired_points import (
     with_expired_rows,
 )
 from iotdb_cluster.apps.backup.parts import BackupPart, OfferedPart, expired_times, losses_in, warn_of_disputes
-from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.backup.published_copy import ALL_DAYS, DAY_FILE, PublishedCopy, Record
 from iotdb_cluster.apps.backup.published_devices import PublishedDevices
 from iotdb_cluster.apps.backup.published_periods import periods_in, times_that_may_differ
 from iotdb_cluster.apps.backup.rows import final_rows, interleaved
 from iotdb_cluster.apps.backup.saved_rows import runs_in
 from iotdb_cluster.apps.backup.sources import RunningCluster
+from iotdb_cluster.apps.copying.progress import Progress
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
 from iotdb_cluster.errors import CommandRefused, RequestError
 from iotdb_cluster.storage.columns.blocks import DeviceRows

@@ -14,9 +14,10 @@ import numpy as np
 
 from iotdb_cluster.apps.backup.archive import Archive, BackupGeneration, number_of
 from iotdb_cluster.apps.backup.parts import BackupPart, expired_times, incomplete_records
-from iotdb_cluster.apps.backup.progress import Progress
-from iotdb_cluster.apps.backup.saved_rows import block_calls, renamed_path, runs_in, saved_rows, series_calls
-from iotdb_cluster.apps.backup.sources import Calls, state_of
+from iotdb_cluster.apps.backup.saved_rows import renamed_path, runs_in, saved_rows
+from iotdb_cluster.apps.copying.calls import Calls, state_of
+from iotdb_cluster.apps.copying.progress import Progress
+from iotdb_cluster.apps.copying.write_calls import block_calls, series_calls
 from iotdb_cluster.cluster.controllers.retention.expiry import expired_until, expiry_in, expiry_of
 from iotdb_cluster.cluster.controllers.retention.query_reports import error_of, is_stopped
 from iotdb_cluster.cluster.metagroup.backups import AccountsRestored, Origin, RestoreBegun, RestoreDone, encode_step

@@ -4,8 +4,8 @@ from collections.abc import Hashable
 from dataclasses import replace
 
 from iotdb_cluster.apps.backup.archive import Archive
-from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.backup.saved_files import FILES, path_of
+from iotdb_cluster.apps.copying.progress import Progress
 from iotdb_cluster.errors import CommandRefused, Corruption
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.widening import WidenedSeries

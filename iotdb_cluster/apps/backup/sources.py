@@ -4,20 +4,17 @@ A replica makes an *offer*: a consistent list of its data files, which it keeps 
 database consists of *parts*, one for each data group that holds some of its buckets.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from time import sleep
-from typing import Any, Protocol
+from typing import Protocol
 
 from iotdb_cluster.apps.backup.parts import ALL_BUCKETS, OfferedPart, content_in, has_database, uncovered
-from iotdb_cluster.client.connections.failover import parse_address
-from iotdb_cluster.client.connections.logins import Account, Login, Logins
-from iotdb_cluster.client.connections.statuses import is_transient, node_too_old
+from iotdb_cluster.apps.copying.calls import Calls, state_of
+from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.datagroup.held_slots import slots_in
-from iotdb_cluster.cluster.metagroup.snapshot import decode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.transfer.copy_plan import CopyPlan, plan_copy
 from iotdb_cluster.cluster.transfer.pull import is_damage
@@ -30,13 +27,11 @@ from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.topology.moves import GroupSlots
 from iotdb_cluster.types.buckets import Buckets
-from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.membership import Membership
 
 Work = Callable[[OfferedPart], None]
 
-CALL_TIMEOUT_MS = 60_000
 READ_TIMEOUT_MS = 10_000
 """The time without progress after which a read of a file is tried at another replica."""
 WITHDRAW_TIMEOUT_MS = 2_000
@@ -69,49 +64,6 @@ class Source(Protocol):
 
     def lost_to_drops(self) -> set[str]:
         """Return the databases of `state` that were dropped during the backup, so that their copy may be incomplete."""
-
-
-class Calls(Protocol):
-    """The interface for the administrator's calls to the client ports of a cluster. All of them are safe to retry."""
-
-    def call(self, method: str, *arguments: Any, timeout_ms: int = CALL_TIMEOUT_MS) -> Any:
-        """Call a method, with the session's id before the arguments. Other nodes are tried until the timeout."""
-
-    def pause(self, seconds: float) -> None: ...
-
-
-class ClusterCalls:
-    """Makes the administrator's calls to a real cluster.
-
-    After the first call, it also uses the nodes that were not named.
-    """
-
-    def __init__(self, addresses: Sequence[tuple[str, int]], account: Account) -> None:
-        self.logins = Logins(addresses, account, CALL_TIMEOUT_MS, direct=False, limits_only_silence=True)
-        others = map(parse_address, self.call("backupCatalog").nodes)
-        self.close()
-        nodes = list(dict.fromkeys([*addresses, *others]))
-        self.logins = Logins(nodes, account, CALL_TIMEOUT_MS, direct=True, limits_only_silence=True)
-
-    def call(self, method: str, *arguments: Any, timeout_ms: int = CALL_TIMEOUT_MS) -> Any:
-        def attempt(login: Login, left_ms: int) -> Any:
-            return login.client.call(method, (login.session_id, *arguments), left_ms)
-
-        return self.logins.failover_for().run(attempt, repeatable=True, patient=True, timeout_ms=timeout_ms)
-
-    def pause(self, seconds: float) -> None:
-        sleep(seconds)
-
-    def close(self) -> None:
-        self.logins.close()
-
-
-def state_of(calls: Calls) -> MetaState:
-    """Fetch the meta state of a running cluster. Raises `Unsupported` if its format is too old."""
-    state = decode_state(calls.call("backupCatalog").state)
-    if state.format < MINIMUM_FORMAT:
-        raise node_too_old(f"the cluster has format {state.format}, so it can only be backed up with --from-dir")
-    return state
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import groupby, islice
 
-from iotdb_cluster.apps.backup.progress import Progress
+from iotdb_cluster.apps.copying.progress import Progress
 from iotdb_cluster.apps.disputes.replicas import Dispute, Replicas
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.disputes import (

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from iotdb_cluster.apps.backup.sources import Calls, state_of
+from iotdb_cluster.apps.copying.calls import Calls, state_of
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.protocol.payloads.disputes import (
     EXCESS_MODULUS,

@@ -7,7 +7,7 @@ after any interruption, the same command goes on with the replicas that still di
 from collections.abc import Mapping
 from dataclasses import replace
 
-from iotdb_cluster.apps.backup.progress import Progress
+from iotdb_cluster.apps.copying.progress import Progress
 from iotdb_cluster.apps.disputes.replicas import Dispute, ReplicaFailed, Replicas, disputes_in
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.protocol.payloads.disputes import (

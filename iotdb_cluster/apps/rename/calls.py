@@ -4,9 +4,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 
-from iotdb_cluster.apps.backup.live_database import LiveDatabase
-from iotdb_cluster.apps.backup.sources import CALL_TIMEOUT_MS, ClusterCalls, state_of
-from iotdb_cluster.apps.backup.watched_writes import send_step
+from iotdb_cluster.apps.copying.calls import CALL_TIMEOUT_MS, ClusterCalls, state_of
+from iotdb_cluster.apps.copying.live_database import LiveDatabase
+from iotdb_cluster.apps.copying.watched_writes import send_step
 from iotdb_cluster.client.calls.device_calls import DeviceCalls
 from iotdb_cluster.client.calls.sql_calls import SqlCalls
 from iotdb_cluster.client.result import Result

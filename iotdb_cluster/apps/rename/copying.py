@@ -1,7 +1,7 @@
 """Compares the points of old series with those of their new ones, and writes the missing points.
 
 A collector may write to a new series at any time, and its value must not be overwritten. So missing points are written
-under a watch, after a second comparison (`apps/backup/watched_writes.py`).
+under a watch, after a second comparison (`apps/copying/watched_writes.py`).
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.apps.backup.watched_writes import WrittenMeanwhile
+from iotdb_cluster.apps.copying.watched_writes import WrittenMeanwhile
 from iotdb_cluster.apps.rename.calls import RenameCalls
 from iotdb_cluster.apps.rename.stages import SeriesPair
 from iotdb_cluster.client.calls.device_calls import DeviceBlock

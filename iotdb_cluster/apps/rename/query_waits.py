@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
-from iotdb_cluster.apps.backup.progress import Progress
+from iotdb_cluster.apps.copying.progress import Progress
 from iotdb_cluster.apps.rename.calls import RenameCalls
 from iotdb_cluster.apps.rename.plan import RenamePlan
 from iotdb_cluster.cluster.controllers.retention.pending_windows import statement_of

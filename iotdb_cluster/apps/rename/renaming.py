@@ -14,8 +14,8 @@ from contextlib import ExitStack
 from datetime import UTC
 from itertools import groupby
 
-from iotdb_cluster.apps.backup.progress import Progress
-from iotdb_cluster.apps.backup.watched_writes import WrittenMeanwhile
+from iotdb_cluster.apps.copying.progress import Progress
+from iotdb_cluster.apps.copying.watched_writes import WrittenMeanwhile
 from iotdb_cluster.apps.rename.calls import RenameCalls
 from iotdb_cluster.apps.rename.copied_results import mark_copies, remove_marks
 from iotdb_cluster.apps.rename.copying import Comparison, PointCopier

@@ -11,7 +11,8 @@ import numpy as np
 import pytest
 
 from iotdb_cluster.apps.backup import restores
-from iotdb_cluster.apps.backup.sources import ClusterCalls, RunningCluster, state_of
+from iotdb_cluster.apps.backup.sources import RunningCluster
+from iotdb_cluster.apps.copying.calls import ClusterCalls, state_of
 from iotdb_cluster.client.connections.logins import Account
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError

@@ -10,10 +10,10 @@ import pytest
 from iotdb_cluster.apps.backup.archive import GENERATIONS, open_archive
 from iotdb_cluster.apps.backup.backups import back_up
 from iotdb_cluster.apps.backup.places import scratch_disk
-from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.backup.pruning import held, prune
 from iotdb_cluster.apps.backup.saved_files import FILES, path_of
 from iotdb_cluster.apps.backup.stopped_nodes import StoppedNodes
+from iotdb_cluster.apps.copying.progress import Progress
 from iotdb_cluster.errors import CommandRefused, Corruption
 from tests.apps.backup.conftest import Server
 from tests.nodes.rig import one_node

@@ -8,10 +8,11 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from iotdb_cluster.apps.backup import missing_points, saved_rows, watched_writes
-from iotdb_cluster.apps.backup.live_database import LiveDatabase
-from iotdb_cluster.apps.backup.sources import ClusterCalls
-from iotdb_cluster.apps.backup.watched_writes import WatchedWriter
+from iotdb_cluster.apps.backup import missing_points
+from iotdb_cluster.apps.copying import watched_writes, write_calls
+from iotdb_cluster.apps.copying.calls import ClusterCalls
+from iotdb_cluster.apps.copying.live_database import LiveDatabase
+from iotdb_cluster.apps.copying.watched_writes import WatchedWriter
 from iotdb_cluster.client.connections.logins import Account
 from iotdb_cluster.cluster.datagroup.series_limit import too_many_series
 from iotdb_cluster.errors import RequestError
@@ -80,7 +81,7 @@ def test_a_mistake_is_undone_with_all_properties_and_a_repetition_changes_nothin
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 30))])
 def test_points_and_counts_are_those_of_a_model(server, dest, merge, monkeypatch, seed):
     monkeypatch.setattr(StoreSettings, "rows_per_piece_with", lambda settings, columns: 17)
-    monkeypatch.setattr(saved_rows, "CALL_BYTES", 300)
+    monkeypatch.setattr(write_calls, "CALL_BYTES", 300)
     chance = random.Random(seed)
     cells = [(f"root.a.d{n}", name, at) for n in range(6) for name in "vw" for at in range(-3, 9 if n else 40)]
 

@@ -4,7 +4,7 @@ from contextlib import closing
 
 import pytest
 
-from iotdb_cluster.apps.backup.sources import ClusterCalls, state_of
+from iotdb_cluster.apps.copying.calls import ClusterCalls, state_of
 from iotdb_cluster.client.connections.logins import Account
 from iotdb_cluster.errors import RequestError
 from tests.apps.backup.conftest import Server

@@ -7,7 +7,8 @@ from itertools import count
 import pytest
 
 from iotdb_cluster.apps.backup import restores
-from iotdb_cluster.apps.backup.sources import ClusterCalls, RunningCluster, state_of
+from iotdb_cluster.apps.backup.sources import RunningCluster
+from iotdb_cluster.apps.copying.calls import ClusterCalls, state_of
 from iotdb_cluster.client.connections.logins import Account
 from iotdb_cluster.pending import drive
 from iotdb_cluster.types.buckets import bucket_of

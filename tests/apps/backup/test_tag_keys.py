@@ -2,7 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.apps.backup.live_database import LiveDatabase
+from iotdb_cluster.apps.copying.live_database import LiveDatabase
 from iotdb_cluster.apps.line_protocol.writer import LineWriter
 from iotdb_cluster.errors import RequestError
 from tests.client.internal import internal

@@ -8,6 +8,7 @@ import pytest
 from iotdb_cluster.apps.backup import backups, publishing, reuse, saved_files, sources
 from iotdb_cluster.apps.backup.archive import open_archive
 from iotdb_cluster.apps.backup.saved_checksums import SavedChecksums
+from iotdb_cluster.apps.copying.calls import ClusterCalls
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.errors import OutcomeUnknown
 from iotdb_cluster.pending import drive
@@ -119,7 +120,7 @@ def test_a_backup_waits_for_a_checksum_that_outlasts_its_requests(server, dest, 
     order(server)
     monkeypatch.setattr(PeriodChecksums, "known", lambda checksums, period: None)
     timeouts = [OutcomeUnknown("no response in time")] * sources.ATTEMPTS
-    call = sources.ClusterCalls.call
+    call = ClusterCalls.call
 
     def slow(calls, method, *arguments, **options):
         detail = method == "backupPeriods" and decode_message(PeriodsRequest, arguments[1]).detail
@@ -127,7 +128,7 @@ def test_a_backup_waits_for_a_checksum_that_outlasts_its_requests(server, dest, 
             raise timeouts.pop()
         return call(calls, method, *arguments, **options)
 
-    monkeypatch.setattr(sources.ClusterCalls, "call", slow)
+    monkeypatch.setattr(ClusterCalls, "call", slow)
     assert 0 == saved_tiles(server, dest)
     assert [] == timeouts
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.apps.backup import saved_rows
+from iotdb_cluster.apps.copying import write_calls
 from iotdb_cluster.apps.import_export.exporter import lines, sparse_texts
 from iotdb_cluster.apps.import_export.importer import table_parts
 from iotdb_cluster.apps.line_protocol import parser
@@ -27,7 +27,7 @@ def plant(server, monkeypatch, request):
         session.insert_rows(
             [("root.plant.plc", BEGIN + 1 + at, [NAMES[at % 70]], [1.5]) for at in range(request.param)]
         )
-    for module in (write_limits, layout, values, parser, saved_rows, lines, sparse_texts):
+    for module in (write_limits, layout, values, parser, write_calls, lines, sparse_texts):
         monkeypatch.setattr(module, "ROW_FIELDS_MAX", LIMIT)
     monkeypatch.setattr(table_parts, "_DENSE_COLUMNS_MAX", LIMIT // 2)
     monkeypatch.setattr(table_parts, "_SPARSE_COLUMNS_MAX", LIMIT // 2)

@@ -6,8 +6,8 @@ import pyarrow.parquet as pq
 import pytest
 
 from iotdb_cluster.apps.backup import day_files
-from iotdb_cluster.apps.backup.live_database import LiveDatabase
 from iotdb_cluster.apps.backup.publishing import Publisher
+from iotdb_cluster.apps.copying.live_database import LiveDatabase
 from iotdb_cluster.errors import CommandRefused
 from tests.apps.backup.conftest import command
 from tests.apps.backup.published import DAY, in_duckdb

@@ -8,7 +8,7 @@ from unittest.mock import patch
 
 import typer
 
-from iotdb_cluster.apps.backup.sources import ClusterCalls
+from iotdb_cluster.apps.copying.calls import ClusterCalls
 from iotdb_cluster.cli import rename_command
 from iotdb_cluster.client.connections.logins import Account
 from iotdb_cluster.errors import ClusterError

@@ -8,7 +8,8 @@ from iotdb_cluster.apps.backup.archive import open_archive
 from iotdb_cluster.apps.backup.backups import back_up, damage_in
 from iotdb_cluster.apps.backup.merges import MergeOptions
 from iotdb_cluster.apps.backup.restores import Restorer
-from iotdb_cluster.apps.backup.sources import ClusterCalls, RunningCluster
+from iotdb_cluster.apps.backup.sources import RunningCluster
+from iotdb_cluster.apps.copying.calls import ClusterCalls
 from iotdb_cluster.cli import merge_command
 from tests.sim.stories.cluster import Unhealthy
 

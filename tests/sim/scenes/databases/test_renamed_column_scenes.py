@@ -3,7 +3,7 @@
 import pytest
 
 from iotdb_cluster import Session
-from iotdb_cluster.apps.backup import saved_rows
+from iotdb_cluster.apps.copying import write_calls
 from iotdb_cluster.storage.timeseries.schema.listing import HASH_ORDER_MAX
 from tests.sim.cluster.clients import CLIENT_PORT
 from tests.sim.cluster.query_scene import FINE
@@ -64,7 +64,7 @@ def test_a_wide_device_keeps_the_order_of_its_listing_in_the_current_dialect():
 
 
 def test_a_repeated_command_continues_in_the_same_order(monkeypatch):
-    monkeypatch.setattr(saved_rows, "SERIES_PER_CALL", 3)
+    monkeypatch.setattr(write_calls, "SERIES_PER_CALL", 3)
     scene = RenameScene()
     create(scene, OLD)
     before = columns(scene, OLD)

@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock, patch
 
 import pytest
 
-from iotdb_cluster.apps.backup.watched_writes import WatchedWriter
+from iotdb_cluster.apps.copying.watched_writes import WatchedWriter
 from iotdb_cluster.errors import NoLeader
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun

@@ -7,11 +7,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from iotdb_cluster.apps.backup import saved_rows
 from iotdb_cluster.apps.backup.archive import open_archive
 from iotdb_cluster.apps.backup.backups import back_up
 from iotdb_cluster.apps.backup.restores import Restorer
 from iotdb_cluster.apps.backup.sources import RunningCluster
+from iotdb_cluster.apps.copying import write_calls
 from iotdb_cluster.client.connections.statuses import is_transient, typed
 from iotdb_cluster.cluster.datagroup.file_offers import FileOffers
 from iotdb_cluster.cluster.metagroup.state import MetaState
@@ -125,7 +125,7 @@ def show_a_database_before_its_points(monkeypatch):
         return replace(begun(state, step, index), databases=tuple(sorted({*state.databases, step.path})))
 
     monkeypatch.setattr(MetaState, "_after_restore_begun", at_once)
-    monkeypatch.setattr(saved_rows, "CALL_BYTES", 1)
+    monkeypatch.setattr(write_calls, "CALL_BYTES", 1)
 
 
 SYMPTOMS = {

@@ -1,4 +1,4 @@
-"""Sends the requests with which `restore --merge` reads and writes a database that is in use."""
+"""Sends the requests with which `restore --merge` and `rename` read and write a database that is in use."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
@@ -6,9 +6,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.apps.backup.saved_rows import block_calls, series_calls
-from iotdb_cluster.apps.backup.sources import ClusterCalls, state_of
-from iotdb_cluster.apps.backup.watched_writes import WatchedWriter
+from iotdb_cluster.apps.copying.calls import ClusterCalls, state_of
+from iotdb_cluster.apps.copying.watched_writes import WatchedWriter
+from iotdb_cluster.apps.copying.write_calls import block_calls, series_calls
 from iotdb_cluster.client.calls.device_calls import DeviceBlock, DeviceCalls
 from iotdb_cluster.client.calls.row_calls import RowCalls
 from iotdb_cluster.client.connections.statuses import check
@@ -43,7 +43,7 @@ class Overlap(NamedTuple):
 
 
 class LiveDatabase:
-    """A database in a running cluster, into which a backup is merged.
+    """A database in a running cluster, into which points are copied.
 
     Points are read and written as by any client, so continuous queries, TTLs and moves treat them as usual.
     """

@@ -7,8 +7,8 @@ A merge and a rename compare points, and then write the missing ones. The write 
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from iotdb_cluster.apps.backup.saved_rows import block_calls
-from iotdb_cluster.apps.backup.sources import ClusterCalls
+from iotdb_cluster.apps.copying.calls import ClusterCalls
+from iotdb_cluster.apps.copying.write_calls import block_calls
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.protocol.payloads.periods import decode_message
 from iotdb_cluster.protocol.payloads.plans import encode_plan
