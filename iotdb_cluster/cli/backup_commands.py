@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from iotdb_cluster.apps.backup.pruning import Hold
     from iotdb_cluster.apps.backup.publishing import Publisher
     from iotdb_cluster.apps.backup.restores import Restorer
-    from iotdb_cluster.apps.backup.sources import ClusterCalls
+    from iotdb_cluster.apps.copying.calls import ClusterCalls
     from iotdb_cluster.cli.merge_command import MergeCommand
     from iotdb_cluster.cli.progress_bar import ProgressBar
     from iotdb_cluster.types.spans import Span
@@ -114,7 +114,7 @@ def backup(
 
 def _record_and_prune(calls: ClusterCalls | None, archive: Archive, made: BackupGeneration, keep: int | None) -> None:
     from iotdb_cluster.apps.backup.pruning import prune
-    from iotdb_cluster.apps.backup.sources import state_of
+    from iotdb_cluster.apps.copying.calls import state_of
     from iotdb_cluster.cluster.metagroup.backups import BackupMade, encode_step
 
     try:
@@ -226,7 +226,7 @@ def restore(
     from iotdb_cluster.apps.backup.pruning import held
     from iotdb_cluster.apps.backup.rescue.findings import rows_of_file
     from iotdb_cluster.apps.backup.restores import Restorer
-    from iotdb_cluster.apps.backup.sources import state_of
+    from iotdb_cluster.apps.copying.calls import state_of
     from iotdb_cluster.cli.merge_command import MergeCommand
     from iotdb_cluster.cli.progress_bar import ProgressBar
     from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
@@ -423,7 +423,7 @@ def _chosen(named: Sequence[str] | None, known: Sequence[str], where: str) -> li
 
 @contextmanager
 def administrator_calls(node: Sequence[str] | None, user: str, password: str) -> Iterator[ClusterCalls]:
-    from iotdb_cluster.apps.backup.sources import ClusterCalls
+    from iotdb_cluster.apps.copying.calls import ClusterCalls
     from iotdb_cluster.cli.target import client_nodes, logged_in
     from iotdb_cluster.client.connections.cluster_secrets import tls_for
     from iotdb_cluster.client.connections.logins import Account

@@ -4,10 +4,10 @@ from collections.abc import Iterator, Mapping
 from time import time_ns
 
 from iotdb_cluster.apps.backup.archive import Archive, BackupGeneration, number_of
-from iotdb_cluster.apps.backup.live_database import LiveDatabase
 from iotdb_cluster.apps.backup.merges import MergeCounts, MergeOptions, Merger, check_tag_keys, chosen_series
 from iotdb_cluster.apps.backup.restores import check_precision
-from iotdb_cluster.apps.backup.sources import ClusterCalls, state_of
+from iotdb_cluster.apps.copying.calls import ClusterCalls, state_of
+from iotdb_cluster.apps.copying.live_database import LiveDatabase
 from iotdb_cluster.cli.options import say
 from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cluster.controllers.retention.expiry import expiry_of, has_ttl

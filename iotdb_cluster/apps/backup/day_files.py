@@ -28,7 +28,6 @@ from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.listed_tables import ListedColumns
 from iotdb_cluster.storage.columns.mixed_numbers import in_common_type
-from iotdb_cluster.storage.columns.sparse import COLUMNS_MAX
 from iotdb_cluster.storage.columns.widening import with_moved_values
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -125,7 +124,7 @@ class DayFormat:
         self._lists: ListedColumns | None = None
         self.table_schema = self.schema
         """The columns of the tables that `tables_of` gives and `write` takes: for a wide database, those of lists."""
-        if len(self._columns) > COLUMNS_MAX:
+        if ListedColumns.are_needed_for(len(self._columns)):
             self._lists = ListedColumns(self._columns, [self._types[key] for key in self._columns])
             self.table_schema = pa.schema([*map(self.schema.field, _FIXED), *self._lists.fields])
 

@@ -2,7 +2,7 @@
 
 Each batch of saved rows is compared with the database just before it is written. So a merge keeps no state, and a
 repetition writes only what is still missing. A point that a client writes between the comparison and the write stays
-(`watched_writes.py`).
+(`apps/copying/watched_writes.py`).
 """
 
 import shlex
@@ -24,8 +24,7 @@ from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, rows_by_device
 from iotdb_cluster.storage.columns.frames import Column, Mask
-from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, NUMBERS, Values, blank, native
-from iotdb_cluster.storage.columns.widening import check_no_wider
+from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, NUMBERS, Values, blank
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import path_above, series_path
 from iotdb_cluster.types.patterns import BELOW, Pattern
@@ -251,29 +250,14 @@ class Merger:
 
     def _merge(self, rows: DeviceRows) -> None:
         counts, options = self._counts, self._options
-        missing, differing = self._compare(rows)
+        comparison = self._live.compare(rows)
+        missing, differing = comparison.missing, comparison.different
         counts.equal += rows.points - missing.points - differing.points
         counts.written += missing.points if options.is_dry_run else self._write_missing(missing)
         if options.overwrites:
             counts.overwritten += self._write(differing)
         else:
             counts.different += differing.points
-
-    def _compare(self, rows: DeviceRows) -> tuple[DeviceRows, DeviceRows]:
-        """Return the points that the database lacks, and those for which it has another value."""
-        missing = {key: _valid_of(column).copy() for key, column in rows.columns.items()}
-        differing = {key: np.zeros(len(rows), np.bool_) for key in rows.columns}
-        for positions, live_columns in self._live.overlaps(rows):
-            for key, is_missing in missing.items():
-                # The points of a series that was widened meanwhile would seem to be missing, and would be replaced.
-                check_no_wider(live_columns, key, is_missing[positions])
-            for key in live_columns.keys() & rows.columns.keys():
-                live = live_columns[key]
-                in_both = _valid_of(live) & missing[key][positions]
-                at = positions[in_both]
-                missing[key][at] = False
-                differing[key][at] = _differ(rows.columns[key].values[at], live.values[in_both], key[1])
-        return _selected(rows, missing), _selected(rows, differing)
 
     def _write_missing(self, rows: DeviceRows) -> int:
         """Write points that the database has just lacked, unless a client writes them first. Return their number.
@@ -284,12 +268,12 @@ class Merger:
         different_before = self._counts.different
 
         def missing_of(some: DeviceRows) -> DeviceRows:
-            missing, differing = self._compare(some)
-            self._counts.different += differing.points
-            return missing
+            comparison = self._live.compare(some)
+            self._counts.different += comparison.different.points
+            return comparison.missing
 
         with_expired_rows = self._live.watched_writer(missing_of).write(rows)
-        expired = sum(self._compare(block)[0].points for block in with_expired_rows)
+        expired = sum(self._live.compare(block).missing.points for block in with_expired_rows)
         self._note_expired(expired)
         return rows.points - expired - (self._counts.different - different_before)
 
@@ -302,10 +286,6 @@ class Merger:
     def _note_expired(self, refused_points: int) -> None:
         self._counts.expired += refused_points
         self._has_refusals |= refused_points > 0
-
-
-def _selected(rows: DeviceRows, masks: Mapping[ColumnKey, Mask]) -> DeviceRows:
-    return replace(rows, columns={key: Column(rows.columns[key].values, masks[key]) for key in masks}).with_values()
 
 
 def _valid_of(column: Column) -> Mask:
@@ -333,9 +313,3 @@ def _converted(values: Values, saved_type: DataType, live_type: DataType) -> tup
         # ARM converts the float 2^63 and the greatest INT64 into each other.
         is_exact &= converted < 2.0**63
     return converted, is_exact
-
-
-def _differ(saved: Values, live: Values, data_type: DataType) -> Mask:
-    saved, live = native(saved, data_type), native(live, data_type)
-    differ: Mask = saved != live
-    return differ & ~(np.isnan(saved) & np.isnan(live)) if data_type in DECIMALS else differ

@@ -2,14 +2,14 @@
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
-from typing import NamedTuple
 
 import numpy as np
 
 from iotdb_cluster.apps.copying.calls import ClusterCalls, state_of
+from iotdb_cluster.apps.copying.series_scans import partial_aggregates
 from iotdb_cluster.apps.copying.watched_writes import WatchedWriter
 from iotdb_cluster.apps.copying.write_calls import block_calls, series_calls
-from iotdb_cluster.client.calls.device_calls import DeviceBlock, DeviceCalls
+from iotdb_cluster.client.calls.device_calls import DeviceCalls, rows_in
 from iotdb_cluster.client.calls.row_calls import RowCalls
 from iotdb_cluster.client.connections.statuses import check
 from iotdb_cluster.client.tables.blocks import TableBlock
@@ -18,28 +18,17 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import Incom
 from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import RangesChanged
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.protocol.wire import structs
-from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, Positions
+from iotdb_cluster.storage.columns.blocks import DeviceRows
+from iotdb_cluster.storage.columns.comparison import PointComparison
 from iotdb_cluster.storage.columns.expired_rows import count_expired_points
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.sparse import SparseColumns
 from iotdb_cluster.storage.columns.sparse_rows import block_in_form_of
-from iotdb_cluster.types.devices import Aggregation, DeviceScan, Partial, PartialFunction, RowChoice
+from iotdb_cluster.types.devices import PartialFunction, RowChoice
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.schema import DataType, LogicalType, Measurement
 
-_SERIES_OF_SCAN = 100
-
 SeriesTypes = Mapping[str, DataType | LogicalType]
 """The type of each measurement of a device."""
-
-
-class Overlap(NamedTuple):
-    """The rows that the live database already has for the same devices and timestamps as some given rows."""
-
-    rows: Positions
-    """The positions of the matching rows among the given rows."""
-    columns: Mapping[ColumnKey, Column]
 
 
 class LiveDatabase:
@@ -101,20 +90,14 @@ class LiveDatabase:
 
     def first_times(self, types: Mapping[str, SeriesTypes], first: int, last: int) -> dict[str, int]:
         """Return the first timestamp between `first` and `last` of each series in `types` that has a point there."""
-        similar: dict[int, list[str]] = {}
-        for device in sorted(types):
-            similar.setdefault(id(types[device]), []).append(device)
+        # Many devices may share one mapping, and then share its set of columns, too.
+        distinct = {id(own): own for own in types.values()}
+        keys = {number: {(name, _stored_type(kind)) for name, kind in own.items()} for number, own in distinct.items()}
+        series = {device: keys[id(own)] for device, own in types.items()}
         found: dict[str, int] = {}
-        for devices in similar.values():
-            stored = [(name, _stored_type(kind)) for name, kind in types[devices[0]].items()]
-            for low in range(0, len(stored), _SERIES_OF_SCAN):
-                partials = tuple(Partial(PartialFunction.MIN_TIME, key) for key in stored[low : low + _SERIES_OF_SCAN])
-                aggregation = Aggregation(list(range(len(devices))), partials)
-                for block in self._reads.query(
-                    DeviceScan(devices, None, first, last, RowChoice.ALL, aggregation=aggregation)
-                ):
-                    for path, time in _times_in(block, partials):
-                        found[path] = min(time, found.get(path, time))
+        for device, name, time in partial_aggregates(self._reads, PartialFunction.MIN_TIME, series, first, last):
+            path = series_path(device, name)
+            found[path] = min(time, found.get(path, time))
         return found
 
     def devices_with_points(self, devices: Sequence[str], first: int, last: int) -> set[str]:
@@ -130,20 +113,18 @@ class LiveDatabase:
         kinds = [dict(kind.measurements) for kind in found.kinds]
         return {device: kinds[kind] for device, kind in zip(found.paths, found.kind_of.tolist(), strict=True)}
 
-    def overlaps(self, rows: DeviceRows) -> Iterator[Overlap]:
-        """Read the values that the database already has at the devices and timestamps of the given sorted rows."""
+    def compare(self, rows: DeviceRows) -> PointComparison:
+        """Compare sorted rows with the points that the database has now."""
+        return PointComparison(rows, self.overlaps(rows))
+
+    def overlaps(self, rows: DeviceRows) -> Iterator[DeviceRows]:
+        """Read the rows that the database has for the devices, measurements and time ranges of some sorted rows."""
         names = sorted({name for name, _ in rows.columns})
-        for low, high in _scanned_together(len(rows.devices)):
+        for low, high in _scanned_together(len(rows.devices)) if names else ():
             times = rows.times[rows.bounds(low)[0] : rows.bounds(high - 1)[1]]
             first, last = int(times.min()), int(times.max())
-            for block in self._reads.scan_pages(rows.devices[low:high], names, first, last, RowChoice.WITH_VALUES):
-                positions = _nearest_rows(rows, low, block)
-                is_shared = rows.times[positions] == block.times
-                if isinstance(block.columns, SparseColumns):
-                    yield Overlap(positions[is_shared], block.columns.where(is_shared))
-                else:
-                    columns = {key: column.expanded().where(is_shared) for key, column in block.columns.items()}
-                    yield Overlap(positions[is_shared], columns)
+            blocks = self._reads.scan_pages(rows.devices[low:high], names, first, last, RowChoice.WITH_VALUES)
+            yield from map(rows_in, blocks)
 
     def watched_writer(self, missing_of: Callable[[DeviceRows], DeviceRows]) -> WatchedWriter:
         return WatchedWriter(self._calls, self.path, missing_of)
@@ -163,16 +144,6 @@ def _stored_type(kind: DataType | LogicalType) -> DataType:
     return kind.stored_as if isinstance(kind, LogicalType) else kind
 
 
-def _times_in(block: DeviceBlock, partials: Sequence[Partial]) -> Iterator[tuple[str, int]]:
-    """Yield the series path and its first timestamp for each non-null MIN_TIME aggregate in a scan's result block."""
-    places = np.arange(len(block.devices)).repeat(block.counts)
-    for partial in partials:
-        if partial.series is not None and (column := block.columns.get(partial.column)) is not None:
-            present = column.present(places)
-            for place, time in zip(present.times.tolist(), present.values.tolist(), strict=True):
-                yield series_path(block.devices[place], partial.series[0]), time
-
-
 def _scanned_together(device_count: int) -> list[tuple[int, int]]:
     """Divide the devices of a batch of rows into up to three scans: the first device, the middle ones, and the last.
 
@@ -181,20 +152,3 @@ def _scanned_together(device_count: int) -> list[tuple[int, int]]:
     """
     borders = sorted({0, 1, device_count - 1, device_count})
     return list(pairwise(borders))
-
-
-def _nearest_rows(rows: DeviceRows, first_device: int, block: DeviceBlock) -> Positions:
-    """For each row of `block`, return the position in `rows` of its device's first row at that timestamp or later.
-
-    If there is no such row, the position is that of the device's last row. The block comes from a scan of the devices
-    of `rows` from the position `first_device` on.
-    """
-    positions = np.empty(len(block), np.intp)
-    begin = 0
-    for place, count in zip(block.positions.tolist(), block.counts.tolist(), strict=True):
-        end = begin + count
-        own_begin, own_end = rows.bounds(first_device + place)
-        following = own_begin + rows.times[own_begin:own_end].searchsorted(block.times[begin:end])
-        positions[begin:end] = np.minimum(following, own_end - 1)
-        begin = end
-    return positions

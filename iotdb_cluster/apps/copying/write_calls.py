@@ -1,13 +1,11 @@
 """Divides the series and the rows that a command copies into requests of a size that every node accepts."""
 
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
-from itertools import groupby, islice
+from itertools import batched, groupby, islice
 from operator import itemgetter
 
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.storage.columns.sparse import SparseColumns
 from iotdb_cluster.storage.columns.sparse_rows import block_in_form_of
 from iotdb_cluster.types.helpers.sizes import CALL_BYTES
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
@@ -33,12 +31,9 @@ def block_calls(database: str, rows: DeviceRows) -> Iterator[tuple[DeviceRows, b
 
     A single row is divided only if it has more fields than a node accepts, so its plan may exceed `CALL_BYTES`.
     """
-    if len(own := rows.columns) > ROW_FIELDS_MAX:
-        keys = list(own)
-        for low in range(0, len(keys), ROW_FIELDS_MAX):
-            some = keys[low : low + ROW_FIELDS_MAX]
-            columns = own.only(some) if isinstance(own, SparseColumns) else {key: own[key] for key in some}
-            if (part := replace(rows, columns=columns)).points:
+    if len(rows.columns) > ROW_FIELDS_MAX:
+        for keys in batched(rows.columns, ROW_FIELDS_MAX, strict=False):
+            if (part := rows.only(keys)).points:
                 yield from block_calls(database, part.with_values())
         return
     plan = encode_plan(BlockPlan(database, block_in_form_of(rows)))

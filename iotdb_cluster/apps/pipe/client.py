@@ -2,12 +2,14 @@
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from itertools import accumulate
 from typing import Any, NamedTuple
 
 import numpy as np
 
 from iotdb_cluster.apps.pipe.pace import Pace
+from iotdb_cluster.client.calls.device_calls import rows_in
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.client.connections.logins import Login
 from iotdb_cluster.client.connections.statuses import check, node_too_old
@@ -17,8 +19,7 @@ from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeStep
 from iotdb_cluster.errors import OutcomeUnknown, RequestError
 from iotdb_cluster.protocol.payloads import pipes as codec
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, read_all
-from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
-from iotdb_cluster.storage.columns.sparse import SparseColumns
+from iotdb_cluster.storage.columns.blocks import DeviceRows
 from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.pipes import (
@@ -163,18 +164,16 @@ class PipeClient(InternalSession):
     ) -> Iterator[DeviceRows]:
         """Yield the rows of the given devices, which must be sorted, from time `first` to `last`.
 
-        The rows may have `SparseColumns` with more cells than fit into memory. A user without the read privilege just
+        The rows may be sparse, with more empty cells than fit into memory. A user without the read privilege just
         gets no rows, so `confirm` or a `step` must follow.
         """
         begin = len(self.database.path)
         begun_s = self.pace.timer.now_s()
         with self._labelled():
             for block in self.scan_pages([self.database.path + device for device in devices], names, first, last):
-                columns = block.columns
-                cells = 2 * columns.points if isinstance(columns, SparseColumns) else len(block) * len(columns)
-                self.pace.after_call(_OVERHEAD_BYTES + _CELL_BYTES * (len(block) + cells), begun_s)
-                relative_paths = tuple([device[begin:] for device in block.devices])
-                yield DeviceRows(relative_paths, np.cumsum(block.counts, dtype=ENDS), block.times, block.columns)
+                rows = rows_in(block)
+                self.pace.after_call(_OVERHEAD_BYTES + _CELL_BYTES * (len(rows) + rows.cell_count), begun_s)
+                yield replace(rows, devices=tuple([device[begin:] for device in rows.devices]))
                 begun_s = self.pace.timer.now_s()
 
     # -- writing -------------------------------------------------------------------------------------------------------

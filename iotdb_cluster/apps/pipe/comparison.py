@@ -16,8 +16,11 @@ from numpy.typing import NDArray
 from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.apps.pipe.pieces import Selection, SpanPiece
 from iotdb_cluster.errors import TypeChanged
-from iotdb_cluster.storage.columns.checksums import Hashes, bits_of_values
-from iotdb_cluster.storage.columns.values import TIME, Times
+from iotdb_cluster.storage.columns.checksums import bits_of_values
+from iotdb_cluster.storage.columns.comparison import compare_series
+from iotdb_cluster.storage.columns.frames import Points, merged_points
+from iotdb_cluster.storage.columns.point_groups import points_by_series
+from iotdb_cluster.storage.columns.values import TIME
 from iotdb_cluster.types.pipes import SCOPES_MAX, DigestTable, ExpiredTimes, RangeDigest, Scope, SeriesKey, times_of
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType
@@ -228,7 +231,7 @@ class Comparison:
         at_centre = _points_of(self._centre, keys, first, last, types)
         at_edge = _points_of(self._edge, keys, first, last, types)
         self._edge.confirm()
-        none = _Points(np.empty(0, TIME), np.empty(0, np.uint64))
+        none = Points(np.empty(0, TIME), np.empty(0, np.uint64))
         return [run for key in sorted(keys) for run in _runs_of(key, at_edge.get(key, none), at_centre.get(key, none))]
 
 
@@ -252,42 +255,33 @@ def _sorted_out(
     return missing, surplus, mixed
 
 
-class _Points(NamedTuple):
-    times: Times
-    bits: Hashes
-
-
 def _points_of(
     side: PipeClient, keys: set[SeriesKey], first: int, last: int, types: dict[SeriesKey, DataType]
-) -> dict[SeriesKey, _Points]:
+) -> dict[SeriesKey, Points]:
     """Read the timestamps and value bits of the given series from one side of the pipe.
 
     The type of each series is recorded in `types`. If `types` already has another one, this raises `TypeChanged`,
     because equal values of two types have different bits.
     """
-    parts: dict[SeriesKey, list[_Points]] = {}
+    parts: dict[SeriesKey, list[Points]] = {}
     names = sorted({name for _, name in keys})
     for rows in side.rows(sorted({device for device, _ in keys}), first, last, names):
-        for place, device in enumerate(rows.devices):
-            low, high = rows.bounds(place)
-            for (name, data_type), column in rows.columns.items():
-                if (device, name) in keys:
-                    own = column.slice(low, high).present(rows.times[low:high])
-                    if len(own) and types.setdefault((device, name), data_type) is not data_type:
-                        raise TypeChanged(f"a series {name} has got another type while it was compared: try again")
-                    points = _Points(own.times, bits_of_values(own.values, data_type))
-                    parts.setdefault((device, name), []).append(points)
-    return {key: _Points(*map(np.concatenate, zip(*chunks, strict=True))) for key, chunks in parts.items()}
+        for key, data_type, points in points_by_series(rows):
+            if key in keys:
+                if types.setdefault(key, data_type) is not data_type:
+                    raise TypeChanged(f"a series {key[1]} has got another type while it was compared: try again")
+                parts.setdefault(key, []).append(Points(points.times, bits_of_values(points.values, data_type)))
+    return {key: merged_points(chunks) for key, chunks in parts.items()}
 
 
-def _runs_of(key: SeriesKey, mine: _Points, theirs: _Points) -> Iterator[Difference]:
+def _runs_of(key: SeriesKey, mine: Points, theirs: Points) -> Iterator[Difference]:
     """Yield a `Difference` for each run of consecutive timestamps at which a series differs in the same way."""
     times = np.union1d(mine.times, theirs.times)
-    shared, in_mine, in_theirs = np.intersect1d(mine.times, theirs.times, assume_unique=True, return_indices=True)
+    is_stored, is_same = compare_series(mine, theirs)
     masks = {
-        DifferenceKind.MISSING: ~np.isin(times, theirs.times),
+        DifferenceKind.MISSING: np.isin(times, mine.times[~is_stored]),
         DifferenceKind.SURPLUS: ~np.isin(times, mine.times),
-        DifferenceKind.UNEQUAL: np.isin(times, shared[mine.bits[in_mine] != theirs.bits[in_theirs]]),
+        DifferenceKind.UNEQUAL: np.isin(times, mine.times[is_stored & ~is_same]),
     }
     for kind, mask in masks.items():
         for low, high in _true_ranges(mask):

@@ -6,10 +6,8 @@ It divides them into *pieces*, which are compared and finished as a whole. A *lo
 time range in which the sides may stay different.
 """
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import replace
-from itertools import chain
 
 import numpy as np
 
@@ -25,17 +23,13 @@ from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause, join
 from iotdb_cluster.cluster.metagroup.derived.pipe import Link
 from iotdb_cluster.cluster.metagroup.derived.pipe_deletes import judge_surplus
 from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
-from iotdb_cluster.storage.columns.frames import Column, Mask
-from iotdb_cluster.storage.columns.runs import equal_numbers
-from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
-from iotdb_cluster.storage.columns.sparse_rows import series_of_points
-from iotdb_cluster.storage.columns.widening import check_no_wider
+from iotdb_cluster.storage.columns.blocks import DeviceRows
+from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.storage.columns.point_groups import PointGroup, points_where
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, series_path
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.pipes import DIGEST_MAX_POINTS, WHOLE_DEVICE, RangeDigest, Removal, Scope, SeriesKey
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
-from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.series_ranges import SeriesRanges
 from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan, SpanKind, joined, subtracted, within
 from iotdb_cluster.types.widening import NARROWER, check_not_widened
@@ -359,73 +353,44 @@ class Copier:
 
     def _rows_of(self, side: PipeClient, batch: Sequence[Difference]) -> Iterator[DeviceRows]:
         first, last = min(diff.first for diff in batch), max(diff.last for diff in batch)
-        names = None if batch[0].name == WHOLE_DEVICE else sorted({diff.name for diff in batch})
+        names: list[str] | None = None
+        ranges: dict[SeriesKey, list[Difference]] | None = None
+        if batch[0].name != WHOLE_DEVICE:
+            names = sorted({diff.name for diff in batch})
+            ranges = {}
+            for diff in batch:
+                ranges.setdefault(diff.key, []).append(diff)
         for scanned in side.rows(sorted({diff.device for diff in batch}), first, last, names):
-            if isinstance(scanned.columns, SparseColumns):
-                cells = {of: self._wanted_points(scanned, of, own, batch) for of, own in scanned.columns.cells.items()}
-                yield replace(scanned, columns=SparseColumns(len(scanned), cells)).with_values()
-            else:
-                yield _with_cells(scanned, self._wanted_cells(scanned, batch))
+            yield points_where(scanned, lambda group: self._are_carried(group) & _are_named(group, ranges))
 
-    def _wanted_points(self, rows: DeviceRows, data_type: DataType, cells: Cells, batch: Sequence[Difference]) -> Cells:
-        """Select among the points of one type in sparse rows, as `_wanted_cells` does among the cells of a table."""
-        places, names, series_of = series_of_points(rows.ends, cells)
-        carried = [self._schemas.carried.get(device, frozenset()) for device in rows.devices]
-        is_carried = np.array([(name, data_type) in carried[at] for at, name in zip(places, names, strict=True)], bool)
-        for number in np.flatnonzero(~is_carried).tolist():
-            for narrower in NARROWER.get(data_type, ()):
-                if (names[number], narrower) in carried[places[number]]:
-                    check_not_widened(f"a series {names[number]}", narrower, data_type)
-        is_wanted = is_carried[series_of]
-        if batch[0].name == WHOLE_DEVICE:
-            return cells.where(is_wanted)
-        keys = list(zip(map(rows.devices.__getitem__, places), names, strict=True))
-        of_series = {keys[number]: points for number, points in equal_numbers(series_of)}
-        is_named = np.zeros(len(is_wanted), np.bool_)
-        for diff in batch:
-            if (points := of_series.get(diff.key)) is not None:
-                times = rows.times[cells.rows[points]]
-                is_named[points] |= (diff.first <= times) & (times <= diff.last)
-        return cells.where(is_wanted & is_named)
+    def _are_carried(self, group: PointGroup) -> Mask:
+        """Tell for each point whether its series is replicated.
 
-    def _wanted_cells(self, rows: DeviceRows, batch: Sequence[Difference]) -> dict[ColumnKey, Mask]:
-        """Return a mask for each column that selects the cells which the differences in `batch` call for.
-
-        Only replicated series are selected. The points of a series that was created after the schema was last read are
-        skipped but not lost, because the edge still lists their time ranges as changed. That is not true of a series
-        whose type was widened meanwhile, so this raises `TypeChanged` for it.
+        The points of a series that was created after the schema was last read are skipped but not lost, because the
+        edge still lists their time ranges as changed. That is not true of a series whose type was widened meanwhile, so
+        this raises `TypeChanged` for it.
         """
-        numbers: dict[frozenset[ColumnKey], int] = {}
-        carried = [self._schemas.carried.get(device, frozenset()) for device in rows.devices]
-        kind_of = np.array([numbers.setdefault(keys, len(numbers)) for keys in carried]).repeat(rows.counts)
-        cells = {key: np.array([key in kind for kind in numbers])[kind_of] for key in rows.columns}
-        for key in sorted(_narrower_keys(rows).intersection(chain.from_iterable(numbers))):
-            check_no_wider(rows.columns, key, np.array([key in kind for kind in numbers])[kind_of])
-        if batch[0].name == WHOLE_DEVICE:
-            return cells
-        places = {device: place for place, device in enumerate(rows.devices)}
-        named = {name: np.zeros(len(rows), np.bool_) for name, _ in rows.columns}
-        for diff in batch:
-            if diff.device in places and diff.name in named:
-                low, high = rows.bounds(places[diff.device])
-                times = rows.times[low:high]
-                named[diff.name][low:high] |= (diff.first <= times) & (times <= diff.last)
-        return {key: mask & named[key[0]] for key, mask in cells.items()}
+        carried, data_type = self._schemas.carried, group.data_type
+        is_carried = np.array([(name, data_type) in carried.get(device, ()) for device, name in group.series])
+        for number in np.flatnonzero(~is_carried).tolist():
+            device, name = group.series[number]
+            for narrower in NARROWER.get(data_type, ()):
+                if (name, narrower) in carried.get(device, ()):
+                    check_not_widened(f"a series {name}", narrower, data_type)
+        return is_carried[group.series_of]
+
+
+def _are_named(group: PointGroup, ranges: Mapping[SeriesKey, Sequence[Difference]] | None) -> Mask:
+    """Tell for each point whether it lies in one of the differences of its series. With None, all points do."""
+    is_named = np.full(len(group), ranges is None)
+    if ranges is not None:
+        times = group.times
+        for key, positions in group.by_series():
+            own = times[positions]
+            for diff in ranges.get(key, ()):
+                is_named[positions[own.searchsorted(diff.first) : own.searchsorted(diff.last, "right")]] = True
+    return is_named
 
 
 def _path_of(database: str, key: SeriesKey) -> str:
     return series_path(database + key[0], key[1])
-
-
-def _narrower_keys(rows: DeviceRows) -> set[ColumnKey]:
-    return {(name, narrower) for name, data_type in rows.columns for narrower in NARROWER.get(data_type, ())}
-
-
-def _with_cells(rows: DeviceRows, cells: dict[ColumnKey, Mask]) -> DeviceRows:
-    if all(mask.all() for mask in cells.values()):
-        return rows
-    columns = {
-        key: Column(column.values, cells[key] if column.valid is None else cells[key] & column.valid)
-        for key, column in rows.columns.items()
-    }
-    return replace(rows, columns=columns).with_values()

@@ -11,10 +11,9 @@ from iotdb_cluster.apps.pipe.saved_values import SavedValues
 from iotdb_cluster.apps.pipe.schema_differences import series_text
 from iotdb_cluster.client.internal_session import Route
 from iotdb_cluster.errors import RequestError, ValueRefused
-from iotdb_cluster.protocol.payloads.packed_rows import CELLS_MAX, pack_rows, pack_sparse_rows
+from iotdb_cluster.protocol.payloads.packed_rows import most_packed_rows, pack_rows
 from iotdb_cluster.storage.columns.blocks import DeviceRows, joined
 from iotdb_cluster.storage.columns.row_sizes import text_sizes
-from iotdb_cluster.storage.columns.sparse import SparseColumns
 from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.helpers.sizes import CALL_BYTES, MIB
 from iotdb_cluster.types.pipes import Removal
@@ -181,16 +180,13 @@ class Outbox:
         """
         low = 0
         points = rows.points
-        is_sparse = isinstance(rows.columns, SparseColumns)
-        pack = pack_sparse_rows if is_sparse else pack_rows
-        # In sparse form, the limits on the points and bytes of a request are the stricter ones.
-        most_rows = CELLS_MAX if is_sparse else CELLS_MAX // len(rows.columns)
+        most_rows = most_packed_rows(rows)
         while low < len(rows):
             fitting = min(self._centre.pace.request_points * len(rows) // points, most_rows)
             count = min(max(1, fitting), len(rows) - low)
             while (part := rows.slice(low, low + count).with_values()).size_bytes > _ROWS_MAX_BYTES and count > 1:
                 count //= 2
-            while len(packed := pack(part)) > CALL_BYTES and count > 1:
+            while len(packed := pack_rows(part)) > CALL_BYTES and count > 1:
                 count = max(1, count * CALL_BYTES * 9 // (10 * len(packed)))
                 part = rows.slice(low, low + count).with_values()
             yield part, packed

@@ -59,9 +59,6 @@ def _first_own_times(calls: RenameCalls, series: Sequence[TimeseriesSchema]) -> 
     for each in series:
         device, name = split_series(each.path)
         types.setdefault(device, {})[name] = sql_type(each)
-    # Devices that share one mapping are read by one scan.
-    shared = {tuple(own.items()): own for own in types.values()}
-    types = {device: shared[tuple(own.items())] for device, own in types.items()}
     firsts = calls.database(state.database_of(paths[0]) or "").first_times(types, LEAST_TIME, GREATEST_TIME)
     return {path: min(pending, firsts.get(path, pending)) for path in paths}
 

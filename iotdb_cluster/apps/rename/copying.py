@@ -4,45 +4,56 @@ A collector may write to a new series at any time, and its value must not be ove
 under a watch, after a second comparison (`apps/copying/watched_writes.py`).
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from itertools import repeat
 from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.apps.copying.live_database import LiveDatabase
+from iotdb_cluster.apps.copying.series_scans import partial_aggregates, scans_of
 from iotdb_cluster.apps.copying.watched_writes import WrittenMeanwhile
 from iotdb_cluster.apps.rename.calls import RenameCalls
 from iotdb_cluster.apps.rename.stages import SeriesPair
-from iotdb_cluster.client.calls.device_calls import DeviceBlock
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, Positions
-from iotdb_cluster.storage.columns.frames import Column, Mask, Points
-from iotdb_cluster.storage.columns.runs import equal_numbers
-from iotdb_cluster.storage.columns.sparse import Cells, SparseColumn, SparseColumns, cells_of
-from iotdb_cluster.storage.columns.sparse_rows import common_cells
-from iotdb_cluster.storage.columns.values import NATIVE, Value, Values, python_value
-from iotdb_cluster.storage.columns.widening import are_rounded, check_no_wider
-from iotdb_cluster.types.devices import Aggregation, DeviceScan, Partial, PartialFunction, RowChoice
+from iotdb_cluster.client.calls.device_calls import rows_in
+from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, joined
+from iotdb_cluster.storage.columns.comparison import PointComparison
+from iotdb_cluster.storage.columns.frames import Column, Mask
+from iotdb_cluster.storage.columns.point_groups import (
+    PointGroup,
+    point_groups,
+    points_by_series,
+    points_where,
+    rows_with,
+)
+from iotdb_cluster.storage.columns.values import Value, python_value
+from iotdb_cluster.storage.columns.widening import are_rounded
+from iotdb_cluster.types.devices import DeviceScan, PartialFunction, RowChoice
 from iotdb_cluster.types.paths import series_path, split_series
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.widening import NARROWER, check_not_widened, may_round
+from iotdb_cluster.types.widening import may_round
 
-_DEVICES_AT_ONCE = 500
-"""The most devices of one scan."""
-_COUNTS_AT_ONCE = 2_000
+
+class _Target(NamedTuple):
+    """The type of an old series, and the measurement and the type of its new one."""
+
+    old_type: DataType
+    new_name: str
+    new_type: DataType
 
 
 class _Batch(NamedTuple):
-    """Pairs of devices with the same names and types of series, which one scan reads. Sorted by new device."""
+    """Old devices whose series each go to one new device of their own."""
 
-    old_devices: tuple[str, ...]
-    new_devices: tuple[str, ...]
-    columns: Mapping[ColumnKey, ColumnKey]
-    """The new name and type for each old one."""
     database: str
     """The database of the new devices."""
+    new_devices: dict[str, str]
+    """The new device for each old one, sorted by the new device."""
+    targets: dict[str, dict[str, _Target]]
+    """What becomes of each series, by its new device and its old measurement."""
 
 
 class Difference(NamedTuple):
@@ -82,16 +93,12 @@ class PointCopier:
 
     def count(self) -> int:
         """Return the number of points of the old series."""
-        total = 0
-        for batch in self._batches():
-            keys = list(batch.columns)
-            for low in range(0, len(keys), _COUNTS_AT_ONCE):
-                counts = tuple(Partial(PartialFunction.COUNT, key) for key in keys[low : low + _COUNTS_AT_ONCE])
-                aggregation = Aggregation([0] * len(batch.old_devices), counts)
-                scan = DeviceScan(batch.old_devices, None, LEAST_TIME, GREATEST_TIME, RowChoice.ALL)
-                for block in self.calls.devices.query(replace(scan, aggregation=aggregation)):
-                    total += sum(int(column.present(block.times).values.sum()) for column in block.columns.values())
-        return total
+        series: dict[str, set[ColumnKey]] = {}
+        for pair in self.pairs:
+            device, name = split_series(pair.old_path)
+            series.setdefault(device, set()).add((name, pair.before.data_type))
+        counts = partial_aggregates(self.calls.devices, PartialFunction.COUNT, series, LEAST_TIME, GREATEST_TIME)
+        return sum(count for *_, count in counts)
 
     def compare(self) -> Comparison:
         """Compare all points, and write nothing. The new series must exist."""
@@ -107,162 +114,85 @@ class PointCopier:
     def _pass(self, before_write: Callable[[], None] | None) -> Comparison:
         self._found = Comparison()
         for batch in self._batches():
-            names = frozenset(name for name, _ in batch.columns)
-            scan = DeviceScan(
-                batch.old_devices, names, LEAST_TIME, GREATEST_TIME, RowChoice.WITH_VALUES, takes_sparse_pages=True
-            )
-            for block in self.calls.devices.query(scan):
-                rows = self._renamed(block, batch)
-                missing = self._missing(rows, batch.database)
+            database = self.calls.database(batch.database)
+            missing_of = partial(self._missing, database=database)
+            for rows in self._renamed_pages(batch):
+                missing = missing_of(rows)
                 if len(missing) and before_write is not None:
                     before_write()
-                    missing_of = partial(self._missing, database=batch.database)
-                    writer = self.calls.database(batch.database).watched_writer(missing_of)
-                    self._found.has_expired_points |= bool(writer.write(missing))
+                    self._found.has_expired_points |= bool(database.watched_writer(missing_of).write(missing))
                 self.advance(rows.points)
         return self._found
 
     def _batches(self) -> Iterator[_Batch]:
-        by_devices: dict[tuple[str, str], dict[ColumnKey, ColumnKey]] = {}
+        by_devices: dict[tuple[str, str], dict[str, _Target]] = {}
         for pair in self.pairs:
             (old_device, old_name), (new_device, new_name) = split_series(pair.old_path), split_series(pair.new_path)
-            columns = by_devices.setdefault((new_device, old_device), {})
-            columns[old_name, pair.before.data_type] = new_name, pair.after.data_type
-        similar: dict[tuple[str, frozenset[tuple[ColumnKey, ColumnKey]]], list[tuple[str, str]]] = {}
-        for devices, columns in sorted(by_devices.items()):
-            similar.setdefault((self.database_of(devices[0]), frozenset(columns.items())), []).append(devices)
-        for (database, items), device_pairs in similar.items():
-            for low in range(0, len(device_pairs), _DEVICES_AT_ONCE):
-                new_devices, old_devices = zip(*device_pairs[low : low + _DEVICES_AT_ONCE], strict=True)
-                yield _Batch(old_devices, new_devices, dict(sorted(items)), database)
+            target = _Target(pair.before.data_type, new_name, pair.after.data_type)
+            by_devices.setdefault((new_device, old_device), {})[old_name] = target
+        # A device that is divided, or joined with others, has each of its counterparts in another batch.
+        batches: dict[tuple[str, int], _Batch] = {}
+        old_uses, new_uses = Counter[str](), Counter[str]()
+        for (new, old), targets in sorted(by_devices.items()):
+            database, number = self.database_of(new), max(old_uses[old], new_uses[new])
+            old_uses[old] = new_uses[new] = number + 1
+            batch = batches.setdefault((database, number), _Batch(database, {}, {}))
+            batch.new_devices[old] = new
+            batch.targets[new] = targets
+        return iter(batches.values())
 
-    def _renamed(self, block: DeviceBlock, batch: _Batch) -> DeviceRows:
-        """Return a page of old points with the new names and types, without those that would be rounded."""
-        devices = tuple(batch.new_devices[position] for position in block.positions.tolist())
-        rows = DeviceRows(devices, block.counts.cumsum(dtype=ENDS), block.times, {})
-        if isinstance(block.columns, SparseColumns):
-            parts = [part for pair in block.columns.cells.items() for part in self._renamed_cells(rows, *pair, batch)]
-            return replace(rows, columns=SparseColumns.of(len(rows), parts))
-        cells: dict[ColumnKey, Points] = {}
-        for key, column in block.columns.items():
-            if not len(own := _cells_of(column, len(block))):
-                continue
-            if key not in batch.columns:
-                raise WrittenMeanwhile(f"a series {key[0]} got another type")
-            name, new_type = batch.columns[key]
-            if may_round(key[1], new_type):
+    def _renamed_pages(self, batch: _Batch) -> Iterator[DeviceRows]:
+        """Yield the points of a batch with their new devices, names and types, except those that would be rounded."""
+        series = (
+            (old, [(name, target.old_type) for name, target in batch.targets[new].items()])
+            for old, new in batch.new_devices.items()
+        )
+        for devices, keys in scans_of(series):
+            names = frozenset(name for name, _ in keys)
+            scan = DeviceScan(devices, names, LEAST_TIME, GREATEST_TIME, RowChoice.WITH_VALUES, takes_sparse_pages=True)
+            for block in self.calls.devices.query(scan):
+                rows = replace(rows_in(block), devices=tuple(map(batch.new_devices.__getitem__, block.devices)))
+                yield rows_with(rows, [each for group in point_groups(rows) for each in self._renamed(group, batch)])
+
+    def _renamed(self, group: PointGroup, batch: _Batch) -> Iterator[PointGroup]:
+        """Yield the points of a group for each new type. Series that stay were scanned, too, and are skipped."""
+        targets = [batch.targets[device].get(name) for device, name in group.series]
+        for (_, name), target in zip(group.series, targets, strict=True):
+            if target is not None and target.old_type is not group.data_type:
+                raise WrittenMeanwhile(f"a series {name} got another type")
+        for new_type in sorted({target.new_type for target in targets if target is not None}):
+            has_type = np.array([target is not None and target.new_type is new_type for target in targets])
+            own = group.where(has_type[group.series_of])
+            own = own.renamed([batch.targets[device][name].new_name for device, name in own.series])
+            if may_round(group.data_type, new_type):
                 is_rounded = are_rounded(Column(own.values))
-                self._note_differences(rows, name, own.where(is_rounded), None)
+                self._note_differences(rows_with(own.rows, [own.where(is_rounded)]), None)
                 own = own.where(~is_rounded)
-            cells[name, new_type] = (
-                own if key[1] is new_type else Points(own.times, own.values.astype(NATIVE[new_type]))
-            )
-        return _with_cells(rows, cells)
+            yield own.converted(new_type)
 
-    def _renamed_cells(
-        self, rows: DeviceRows, old_type: DataType, cells: Cells, batch: _Batch
-    ) -> Iterator[tuple[DataType, Cells]]:
-        """Do for the points of one type in a sparse page what `_renamed` does for columns."""
-        names, new_types = [""] * len(cells.names), np.zeros(len(cells.names), np.int64)
-        for at in cells.used:
-            if (cells.names[at], old_type) not in batch.columns:
-                raise WrittenMeanwhile(f"a series {cells.names[at]} got another type")
-            names[at], new_types[at] = batch.columns[cells.names[at], old_type]
-        for number, positions in equal_numbers(new_types[cells.columns]):
-            new_type, own = DataType(number), replace(cells.where(positions), names=names)
-            if may_round(old_type, new_type):
-                is_rounded = are_rounded(Column(own.values))
-                self._note_different_cells(rows, own.where(is_rounded), None)
-                own = own.where(~is_rounded)
-            yield new_type, replace(own, values=own.values.astype(NATIVE[new_type], copy=False))
-
-    def _missing_cells(self, rows: DeviceRows, columns: SparseColumns, database: str) -> SparseColumns:
-        """Do for sparse rows what `_missing` does for columns."""
-        is_missing = {data_type: np.ones(len(own.rows), np.bool_) for data_type, own in columns.cells.items()}
-        for positions, stored_columns in self.calls.database(database).overlaps(rows) if columns.points else ():
-            for stored_type, listed in cells_of(stored_columns, len(positions)):
-                for narrower in columns.cells.keys() & NARROWER.get(stored_type, ()):
-                    for name, _ in columns.keys() & {(listed.names[at], narrower) for at in listed.used}:
-                        check_not_widened(f"a series {name}", narrower, stored_type)
-                if (own := columns.cells.get(stored_type)) is not None:
-                    places, theirs = common_cells(own, listed.moved(positions))
-                    differs = _differ(own.values[places], listed.values[theirs])
-                    other, missing = places[differs], is_missing[stored_type]
-                    missing[places] = False
-                    missing[other] = self._are_replaced(
-                        rows, own.rows[other], (own.names[at] for at in own.columns[other])
-                    )
-                    differs &= ~missing[places]
-                    self._note_different_cells(rows, own.where(places[differs]), listed.values[theirs[differs]])
-        return SparseColumns(len(rows), {of: own.where(is_missing[of]) for of, own in columns.cells.items()})
-
-    def _note_different_cells(self, rows: DeviceRows, cells: Cells, stored: Values | None) -> None:
-        if len(cells.rows):
-            self._note_differences(rows, cells.names[cells.columns[0]], Points(cells.rows, cells.values), stored)
-
-    def _missing(self, rows: DeviceRows, database: str) -> DeviceRows:
+    def _missing(self, rows: DeviceRows, database: LiveDatabase) -> DeviceRows:
         """Return the points that their series lack, and count those for which the series have another value."""
-        if isinstance(rows.columns, SparseColumns):
-            return replace(rows, columns=self._missing_cells(rows, rows.columns, database)).with_values()
-        cells = {key: _cells_of(column, len(rows)) for key, column in rows.columns.items()}
-        is_missing = {key: np.ones(len(own), np.bool_) for key, own in cells.items()}
-        for positions, columns in self.calls.database(database).overlaps(rows) if cells else ():
-            for key, own in cells.items():
-                check_no_wider(columns, key)
-                if key in columns:
-                    stored = columns[key].present(positions)
-                    places = np.minimum(own.times.searchsorted(stored.times), len(own) - 1)
-                    is_shared = own.times[places] == stored.times
-                    places, stored_values = places[is_shared], stored.values[is_shared]
-                    differs = _differ(own.values[places], stored_values)
-                    other = places[differs]
-                    is_missing[key][places] = False
-                    is_missing[key][other] = self._are_replaced(rows, own.times[other], repeat(key[0]))
-                    differs &= ~is_missing[key][places]
-                    different = Points(own.times[places[differs]], own.values[places[differs]])
-                    self._note_differences(rows, key[0], different, stored_values[differs])
-        missing = _with_cells(rows, {key: own.where(is_missing[key]) for key, own in cells.items()})
-        return missing.with_values()
+        comparison = database.compare(rows)
+        missing, different = comparison.missing, comparison.different
+        if self.replaced_before and len(different):
+            missing = joined([missing, points_where(different, self._are_replaced)])
+            different = points_where(different, lambda group: ~self._are_replaced(group))
+        self._note_differences(different, comparison)
+        return missing
 
-    def _are_replaced(self, rows: DeviceRows, positions: Positions, names: Iterable[str]) -> list[bool]:
-        """Tell for some cells, each with the position of its row and its measurement, whether the old value wins."""
-        if not self.replaced_before:
-            return [False] * len(positions)
-        devices = rows.ends.searchsorted(positions, "right").tolist()
-        return [
-            time < self.replaced_before.get(series_path(rows.devices[device], name), LEAST_TIME)
-            for device, name, time in zip(devices, names, rows.times[positions].tolist(), strict=False)
-        ]
+    def _are_replaced(self, group: PointGroup) -> Mask:
+        """Tell for each point whether it replaces another value of its new series."""
+        limits = [self.replaced_before.get(series_path(*series), LEAST_TIME) for series in group.series]
+        return group.times < np.array(limits, np.int64)[group.series_of]
 
-    def _note_differences(self, rows: DeviceRows, name: str, cells: Points, stored: Values | None) -> None:
-        """Count some points that differ. `name` is the measurement of the first, which may serve as the example."""
-        if not len(cells):
+    def _note_differences(self, different: DeviceRows, comparison: PointComparison | None) -> None:
+        """Count some points that their new series cannot take. Without a `comparison`, they would be rounded."""
+        if not len(different):
             return
-        self._found.different += len(cells)
-        self._found.first_difference = min(self._found.first_difference, int(rows.times[cells.times].min()))
+        self._found.different += different.points
+        self._found.first_difference = min(self._found.first_difference, int(different.times.min()))
         if self._found.example is None:
-            row = int(cells.times[0])
-            path = series_path(rows.devices[int(rows.ends.searchsorted(row, "right"))], name)
-            new_value = None if stored is None else python_value(stored, 0)
-            self._found.example = Difference(path, int(rows.times[row]), python_value(cells.values, 0), new_value)
-
-
-def _cells_of(column: Column, row_count: int) -> Points:
-    """Return the values of a column, each with the position of its row in place of a time."""
-    return column.present(np.arange(row_count))
-
-
-def _with_cells(rows: DeviceRows, cells: Mapping[ColumnKey, Points]) -> DeviceRows:
-    """Return the rows with other columns, which are given as `_cells_of` returns them."""
-
-    def column_of(data_type: DataType, positions: Positions, values: Values) -> Column:
-        return Column(values) if len(values) == len(rows) else SparseColumn(len(rows), data_type, positions, values)
-
-    return replace(
-        rows, columns={key: column_of(key[1], own.times, own.values) for key, own in cells.items() if len(own)}
-    )
-
-
-def _differ(old: Values, new: Values) -> Mask:
-    differs: Mask = old != new
-    return differs & ~(np.isnan(old) & np.isnan(new)) if old.dtype.kind == "f" else differs
+            series, _, points = next(points_by_series(different))
+            time = int(points.times[0])
+            new_value = None if comparison is None else comparison.other_value(series, time)
+            self._found.example = Difference(series_path(*series), time, python_value(points.values, 0), new_value)

@@ -14,7 +14,7 @@ from iotdb_cluster.client.connections.statuses import check
 from iotdb_cluster.errors import MalformedInput, ValueRefused
 from iotdb_cluster.protocol.payloads.device_scans import encode_scan
 from iotdb_cluster.protocol.payloads.devices import decode_devices, decode_page
-from iotdb_cluster.storage.columns.blocks import ColumnKey, counts_of
+from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, counts_of
 from iotdb_cluster.storage.columns.device_pages import Devices
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.scan_progress import ScanProgress
@@ -52,6 +52,11 @@ class DeviceBlock:
         Value i is `values[i]`. It belongs to the row `rows[i]`, and to the measurement `names[columns[i]]`.
         """
         return dict(cells_of(self.columns, len(self)))
+
+
+def rows_in(block: DeviceBlock) -> DeviceRows:
+    """Return a block of a scan as `DeviceRows`. The devices keep the order of the scan."""
+    return DeviceRows(block.devices, block.counts.cumsum(dtype=ENDS), block.times, block.columns)
 
 
 class DeviceCalls:

@@ -80,8 +80,15 @@ def read_names(reader: PayloadReader) -> tuple[str, ...]:
     return tuple(lines.split("\n")[:-1])
 
 
+def most_packed_rows(rows: DeviceRows) -> int:
+    """Return how many of these rows may be packed together. Sparse rows are also limited by their points."""
+    return CELLS_MAX if isinstance(rows.columns, SparseColumns) else CELLS_MAX // len(rows.columns)
+
+
 def pack_rows(rows: DeviceRows) -> bytes:
-    """Pack rows with a cell for each row and column."""
+    """Pack dense rows with a cell for each row and column, and of sparse rows only the points."""
+    if isinstance(rows.columns, SparseColumns):
+        return pack_sparse_rows(rows)
     arrays, heads, strings = [rows.counts.astype(np.int64), rows.times.astype(np.int64)], [], []
     for (name, data_type), column in rows.columns.items():
         digits, own_arrays, own_strings = _packed_column(column.expanded(), data_type)

@@ -109,6 +109,11 @@ class DeviceRows:
         return len(self.times) * (len(self.columns) - len(masks)) + int(sum(map(np.count_nonzero, masks)))
 
     @property
+    def cell_count(self) -> int:
+        """The number of cells that it takes to send or keep the rows. A sparse value has a second one for its place."""
+        return 2 * self.points if isinstance(self.columns, SparseColumns) else len(self) * len(self.columns)
+
+    @property
     def size_bytes(self) -> int:
         own = self.columns
         if isinstance(own, (NumberArrays, SparseColumns)):
@@ -136,6 +141,13 @@ class DeviceRows:
         own = self.columns
         columns = own.where(keep) if isinstance(own, SparseColumns) else {key: own[key].where(keep) for key in own}
         return DeviceRows(devices, kept[has_rows], self.times[keep], columns)
+
+    def only(self, keys: Iterable[ColumnKey]) -> DeviceRows:
+        """The same rows with only some of their columns."""
+        own = self.columns
+        return replace(
+            self, columns=own.only(keys) if isinstance(own, SparseColumns) else {key: own[key] for key in keys}
+        )
 
     def slice(self, low: int, high: int) -> DeviceRows:
         """Rows `low` to `high`, at least one, without copying."""

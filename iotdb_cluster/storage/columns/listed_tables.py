@@ -18,7 +18,7 @@ from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.mixed_numbers import in_common_type
 from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
-from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns, cells_of, concatenated_cells
+from iotdb_cluster.storage.columns.sparse import COLUMNS_MAX, Cells, SparseColumns, cells_of, concatenated_cells
 from iotdb_cluster.storage.columns.values import blank, native, object_array
 from iotdb_cluster.storage.columns.wide_arrays import most_wide_rows, wide_arrays
 from iotdb_cluster.storage.columns.widening import are_rounded
@@ -48,6 +48,11 @@ class ListedColumns:
                 self._numbers.setdefault(data_type, {})[name] = number
         self.most_rows = most_wide_rows(len(columns))
         self.fields = [pa.field(of.name, self._list_of([], of, 0).type) for of in self._types]
+
+    @staticmethod
+    def are_needed_for(column_count: int) -> bool:
+        """Tell whether a table has so many columns that it must be listed."""
+        return column_count > COLUMNS_MAX
 
     def lists_of(self, rows: DeviceRows) -> list[Any]:
         """Convert the values of some rows to a list column for each of `fields`. Raises `IntegerRounded`."""

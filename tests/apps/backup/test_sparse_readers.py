@@ -11,7 +11,6 @@ import pytest
 from iotdb_cluster.apps.backup import day_files
 from iotdb_cluster.apps.import_export.exporter import exporter, formats, sparse_series
 from iotdb_cluster.apps.import_export.exporter.exporter import export_query
-from iotdb_cluster.apps.pipe import client as pipe_client
 from iotdb_cluster.apps.pipe import copier
 from iotdb_cluster.client.calls import sparse_blocks
 from iotdb_cluster.errors import CommandRefused
@@ -237,8 +236,7 @@ def test_a_rename_and_a_restore_move_all_points(plant, server, other, tmp_path):
         assert points == points_below(session, "root.plant.new")
 
 
-@pytest.mark.parametrize("centre_is_old", [False, True])
-def test_a_pipe_carries_new_and_changed_points(plant, server, other, monkeypatch, centre_is_old):
+def test_a_pipe_carries_new_and_changed_points(plant, server, other, monkeypatch):
     def send():
         server.run("pipe", "plant", "--database", "root.plant", "--to", other.address, "--once")
         with other.session() as session:
@@ -246,9 +244,8 @@ def test_a_pipe_carries_new_and_changed_points(plant, server, other, monkeypatch
 
     sparse_requests = Mock(wraps=packed_rows._read_sparse_rows)
     monkeypatch.setattr(packed_rows, "_read_sparse_rows", sparse_requests)
-    monkeypatch.setattr(pipe_client, "supports", lambda *_: not centre_is_old)
     send()
-    assert centre_is_old != sparse_requests.called
+    assert sparse_requests.called
     # From now on, the sender compares series by series, and sends only the points that differ.
     monkeypatch.setattr(copier.Copier, "_may_conflict", lambda *_: True)
     names = [name for name, kind in TYPES.items() if kind in ("DOUBLE", "FLOAT", "INT32", "INT64")]

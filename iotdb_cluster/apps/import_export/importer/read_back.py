@@ -6,14 +6,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.apps.import_export.importer.points import POINT, Names, Points
-from iotdb_cluster.client.calls.device_calls import DeviceBlock
+from iotdb_cluster.client.calls.device_calls import rows_in
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.tables.collisions import fingerprints
 from iotdb_cluster.storage.columns.blocks import Positions
+from iotdb_cluster.storage.columns.comparison import same_values
 from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.sparse import SparseColumns
+from iotdb_cluster.storage.columns.point_groups import PointGroup, point_groups
 from iotdb_cluster.storage.columns.values import DECIMALS, Times, Values
-from iotdb_cluster.types.schema import DataType
 
 PAIR = np.dtype([*POINT.descr, ("stored", "i8"), ("stored_type", "i1")])
 """A point of a file, with the fingerprint and the type of the value in the cluster."""
@@ -39,9 +39,10 @@ def read_back(session: InternalSession, points: Points, names: Names, cells_max:
         for measurements, devices in index.devices_by_measurements(is_within).items():
             paths, wanted = ([names.texts[number] for number in numbers] for numbers in (devices, measurements))
             for block in session.scan_pages(paths, wanted, first, last):
-                index.take(block, np.array(devices)[block.positions], names)
-                columns = block.columns
-                cells_max -= columns.points if isinstance(columns, SparseColumns) else len(block) * len(columns)
+                rows = rows_in(block)
+                for group in point_groups(rows):
+                    index.take(group, names)
+                cells_max -= rows.cell_count
                 if cells_max < 0:
                     return index.fill(pairs)
     return index.fill(pairs)
@@ -49,11 +50,18 @@ def read_back(session: InternalSession, points: Points, names: Names, cells_max:
 
 def are_equal(pairs: Points) -> Mask:
     """True for the points that the cluster has with their value. A series may have been widened since the export."""
-    is_decimal, is_stored_decimal = (np.isin(pairs[field], list(DECIMALS)) for field in ("type", "stored_type"))
-    is_widened = is_stored_decimal & ~is_decimal & (pairs["type"] != DataType.TEXT)
-    values = np.where(is_widened, fingerprints(pairs["value"].astype(np.float64)), pairs["value"])
-    is_equal: Mask = (pairs["stored_type"] != MISSING) & (values == pairs["stored"])
-    return is_equal
+    is_equal = np.zeros(len(pairs), np.bool_)
+    for has_kind, values in _by_kind_of_value(pairs["type"], pairs["value"]):
+        for has_stored_kind, stored in _by_kind_of_value(pairs["stored_type"], pairs["stored"]):
+            if (own := has_kind & has_stored_kind).any():
+                is_equal |= own & same_values(values, stored)
+    return is_equal & (pairs["stored_type"] != MISSING)
+
+
+def _by_kind_of_value(types: NDArray[np.int8], prints: NDArray[np.int64]) -> list[tuple[Mask, Values]]:
+    """Return a mask of the decimals and one of the other values, each with all fingerprints read as such values."""
+    is_decimal = np.isin(types, list(DECIMALS))
+    return [(is_decimal, prints.view(np.float64)), (~is_decimal, prints)]
 
 
 def _ranges_of(times: Times) -> Iterator[tuple[int, int]]:
@@ -90,28 +98,15 @@ class _Index:
             groups.setdefault(tuple(measurements), []).append(device)
         return groups
 
-    def take(self, block: DeviceBlock, devices: NDArray[np.int64], names: Names) -> None:
-        time_of, has_time = _find(self.times, block.times)
-        if isinstance(block.columns, SparseColumns):
-            device_of = devices.repeat(block.counts)
-            for data_type, listed in block.columns.cells.items():
-                cells = listed.where(has_time[listed.rows])
-                numbers = cells.columns_in({cells.names[at]: names.number_of(cells.names[at]) for at in cells.used})
-                series_of, has_series = _find(self._series, _series_keys(device_of[cells.rows], numbers))
-                cells = cells.where(has_series)
-                self._note(series_of[has_series], time_of[cells.rows], cells.values, data_type)
-            return
-        for (name, data_type), column in block.columns.items():
-            series_of, has_series = _find(self._series, _series_keys(devices, names.number_of(name)))
-            is_candidate = has_time & has_series.repeat(block.counts)
-            rows = np.flatnonzero(is_candidate if column.valid is None else is_candidate & column.valid)
-            self._note(series_of.repeat(block.counts)[rows], time_of[rows], column.values[rows], data_type)
-
-    def _note(self, series_of: Positions, time_of: Positions, values: Values, data_type: DataType) -> None:
-        """Record those of some stored points that are looked for, given the numbers of their series and times."""
-        places, is_found = _find(self._keys, series_of * len(self.times) + time_of)
-        self._values[places[is_found]] = fingerprints(values[is_found])
-        self._types[places[is_found]] = data_type
+    def take(self, group: PointGroup, names: Names) -> None:
+        """Record those of some stored points that are looked for."""
+        devices, measurements = map(names.numbers_of, zip(*group.series, strict=True))
+        series_of, has_series = _find(self._series, _series_keys(devices, measurements))
+        time_of, has_time = _find(self.times, group.times)
+        places, is_found = _find(self._keys, series_of[group.series_of] * len(self.times) + time_of)
+        is_found &= has_time & has_series[group.series_of]
+        self._values[places[is_found]] = fingerprints(group.values[is_found])
+        self._types[places[is_found]] = group.data_type
 
     def fill(self, pairs: Points) -> Points:
         pairs["stored"] = self._values[self._key_of]
@@ -119,7 +114,7 @@ class _Index:
         return pairs
 
 
-def _series_keys(devices: NDArray[np.integer], measurements: NDArray[np.integer] | int) -> NDArray[np.int64]:
+def _series_keys(devices: NDArray[np.integer], measurements: NDArray[np.integer]) -> NDArray[np.int64]:
     return np.asarray(devices.astype(np.int64) * 2**32 + measurements, np.int64)
 
 

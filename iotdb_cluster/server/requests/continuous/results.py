@@ -18,6 +18,7 @@ import numpy as np
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import EVERY_DEVICE, ContinuousQuery
 from iotdb_cluster.server.requests.into.targets import Copy
 from iotdb_cluster.sql.continuous import CreateContinuousQuery
+from iotdb_cluster.storage.columns.comparison import compare_series
 from iotdb_cluster.storage.columns.frames import Mask, Points
 from iotdb_cluster.storage.columns.values import TIME, Times
 from iotdb_cluster.types.spans import MarkedSpan, SpanKind, within
@@ -168,7 +169,7 @@ class ResultRules:
             return Decision(written=new.times[is_kept])
 
         deletes = self.deletes_of(target.copy)
-        is_known, is_same = _compared(new, stored)
+        is_known, is_same = compare_series(new, stored)
         is_old, is_frozen = self.is_old(target, new.times), self.is_old(target, stored.times)
         if len(new) == len(stored) and is_same.all() and not is_frozen.any():
             return Decision()  # the usual case, because each written result is computed once more
@@ -271,14 +272,3 @@ def _has(ascending: Times, times: Times) -> Mask:
         return np.zeros(len(times), np.bool_)
     found: Mask = ascending[np.minimum(ascending.searchsorted(times), len(ascending) - 1)] == times
     return found
-
-
-def _compared(new: Points, stored: Points) -> tuple[Mask, Mask]:
-    """Return two masks over the new results: whether the window has a stored result, and whether both are equal."""
-    if not (len(new) and len(stored)):
-        return np.zeros(len(new), np.bool_), np.zeros(len(new), np.bool_)
-    at = np.minimum(stored.times.searchsorted(new.times), len(stored) - 1)
-    before, after = stored.values[at], new.values.astype(stored.values.dtype)
-    is_known = stored.times[at] == new.times
-    are_nan = (before != before) & (after != after)  # noqa: PLR0124
-    return is_known, is_known & ((before == after) | are_nan)

@@ -4,8 +4,6 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 
-import numpy as np
-
 from iotdb_cluster.server.query.answer import Answer, Cell, table_answer
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.plan.binder import Binder, StatementCache
@@ -13,12 +11,7 @@ from iotdb_cluster.server.query.plan.planner import QueryPlanner
 from iotdb_cluster.server.query.plan.scopes import BoundQuery
 from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.query.selection import KnownSeries
-from iotdb_cluster.server.requests.into.copied_points import (
-    CopiedPoints,
-    counts_by_series,
-    points_by_series,
-    scanned_rows,
-)
+from iotdb_cluster.server.requests.into.copied_points import CopiedPoints, scanned_rows
 from iotdb_cluster.server.requests.into.select_into import (
     PAGE_BYTES,
     PAGE_ROWS,
@@ -32,11 +25,9 @@ from iotdb_cluster.sql.expressions import Call, Constant, Path, Time, paths_in
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.sql.tree import Item, Query
-from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.storage.columns.frames import Mask, Points
-from iotdb_cluster.storage.columns.sparse import cells_of
-from iotdb_cluster.storage.columns.sparse_rows import common_cells
-from iotdb_cluster.storage.columns.values import Values
+from iotdb_cluster.storage.columns.comparison import PointComparison, compare_series
+from iotdb_cluster.storage.columns.frames import Points
+from iotdb_cluster.storage.columns.point_groups import counts_by_series
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.patterns import ANY_NODES
@@ -103,30 +94,19 @@ class IntoChanges:
             readable.setdefault(copy.device, set()).add(copy.measurement)
         async for page in points.pages(finder):
             for rows in page:
-                self._points.update(points_by_series(rows))
+                counts = counts_by_series(rows)
+                self._points.update(counts)
                 if names := readable.get(rows.devices[0]):
                     first, last = rows.times.item(0), rows.times.item(-1)
                     scan = DeviceScan(
                         rows.devices, frozenset(names), first, last, RowChoice.WITH_VALUES, takes_sparse_pages=True
                     )
+                    comparison = PointComparison(rows)
                     async for stored in scanned_rows(finder, scan):
-                        self._compare_cells(rows, stored)
+                        comparison.add(stored)
+                    self._present.update(counts - counts_by_series(comparison.missing))
+                    self._different.update(counts_by_series(comparison.different))
             self._context.begin_call()
-
-    def _compare_cells(self, new: DeviceRows, stored: DeviceRows) -> None:
-        """Count the points of one device that are stored already. All stored rows lie within the times of the new."""
-        (device,) = new.devices
-        low, last = new.times.searchsorted(stored.times[[0, -1]]).tolist()
-        new = new.slice(low, last + 1)
-        nearest = new.times.searchsorted(stored.times)
-        targets = np.where(new.times[nearest] == stored.times, nearest, -1)
-        old = [cells.moved(targets) for _, cells in cells_of(stored.columns, len(stored))]
-        for _, cells in cells_of(new.columns, len(new)):
-            for other in old:
-                places, theirs = common_cells(cells, other)
-                differs = _differ(cells.values[places], other.values[theirs])
-                self._present.update(counts_by_series(device, cells.where(places)))
-                self._different.update(counts_by_series(device, cells.where(places[differs])))
 
     async def _count(self, rows: Rows, copies: Sequence[Copy]) -> None:
         by_device: dict[str, dict[Copy, Points]] = {}
@@ -149,27 +129,12 @@ class IntoChanges:
             while len(rows := await pages.page(PAGE_ROWS, PAGE_BYTES)):
                 for copy, points in new_points.items():
                     column = rows.columns[places[self._readable[copy].path]]
-                    differs = _differ_at_common_times(points, column.present(rows.times))
-                    self._present[copy.device, copy.measurement] += len(differs)
-                    self._different[copy.device, copy.measurement] += int(differs.sum())
+                    is_stored, is_same = compare_series(points, column.present(rows.times))
+                    self._present[copy.device, copy.measurement] += int(is_stored.sum())
+                    self._different[copy.device, copy.measurement] += int((is_stored & ~is_same).sum())
 
 
 def _select(series: Sequence[KnownSeries], first: int, last: int) -> BoundQuery:
     bounds = tuple(Call(sign, (Time(), Constant(time, str(time)))) for sign, time in ((">=", first), ("<=", last)))
     binder = Binder(Query((Item(Path(ANY_NODES)),), (ROOT,), Call("and", bounds)), CURRENT, StatementCache())
     return binder.bind(dict.fromkeys(binder.patterns, series))
-
-
-def _differ_at_common_times(new: Points, stored: Points) -> Mask:
-    """Tell for each timestamp that is in both `new` and `stored` whether their values differ."""
-    _, new_places, stored_places = np.intersect1d(new.times, stored.times, return_indices=True)
-    return _differ(new.values[new_places], stored.values[stored_places])
-
-
-def _differ(new: Values, stored: Values) -> Mask:
-    """Compare values in the type of the stored ones. NaN equals NaN here."""
-    new = new.astype(stored.dtype)
-    differs: Mask = new != stored
-    if stored.dtype.kind == "f":
-        differs &= ~(np.isnan(new) & np.isnan(stored))
-    return differs

@@ -4,7 +4,6 @@ The rows of a query have a cell for every series. If each series has its own tim
 are thousands of empty cells for each point. A scan can leave them out.
 """
 
-from collections import Counter
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 
 import numpy as np
@@ -131,24 +130,6 @@ async def scanned_rows(finder: RouteFinder, scan: DeviceScan) -> AsyncIterator[D
         if len(filled := np.flatnonzero(page.counts)):
             devices = tuple(map(scan.devices.__getitem__, positions[filled].tolist()))
             yield DeviceRows(devices, page.counts[filled].cumsum(dtype=ENDS), page.times, page.columns)
-
-
-def points_by_series(rows: DeviceRows) -> Counter[tuple[str, str]]:
-    """Count the points of each series in the rows of one device. The keys are the device and the measurement."""
-    (device,) = rows.devices
-    counts = Counter[tuple[str, str]]()
-    if isinstance(rows.columns, SparseColumns):
-        for cells in rows.columns.cells.values():
-            counts.update(counts_by_series(device, cells))
-    else:
-        for (name, _), column in rows.columns.items():
-            counts[device, name] = len(rows) if column.valid is None else int(np.count_nonzero(column.valid))
-    return counts
-
-
-def counts_by_series(device: str, cells: Cells) -> dict[tuple[str, str], int]:
-    counts = np.bincount(cells.columns).tolist()
-    return {(device, name): count for name, count in zip(cells.names, counts, strict=False) if count}
 
 
 def _rows_of(device: str, times: Times, columns: Mapping[ColumnKey, Column]) -> DeviceRows:

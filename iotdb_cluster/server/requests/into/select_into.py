@@ -18,7 +18,7 @@ from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.query.selection import KnownSeries, OutputColumn
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks
-from iotdb_cluster.server.requests.into.copied_points import CopiedPoints, points_by_series
+from iotdb_cluster.server.requests.into.copied_points import CopiedPoints
 from iotdb_cluster.server.requests.into.tag_keys import inherited_tag_keys
 from iotdb_cluster.server.requests.into.targets import Copy, copies_of
 from iotdb_cluster.server.requests.permissions import INSERT_TIMESERIES, Permissions
@@ -26,6 +26,7 @@ from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, block_of
 from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.point_groups import counts_by_series
 from iotdb_cluster.storage.columns.sparse_rows import block_in_form_of
 from iotdb_cluster.storage.columns.values import TIME, WIDER, Times
 from iotdb_cluster.types.block import Block
@@ -142,7 +143,7 @@ class SelectInto:
                 block_in_form_of(rows, props[rows.devices[0]], self._rules) for rows in page
             )
             for rows in page:
-                self._written.update(points_by_series(rows))
+                self._written.update(counts_by_series(rows))
             if errors:
                 masks = [np.isin(block.rows, list(errors)) for block in placed]
                 self._refused_points = sum(rows.where(mask).points for rows, mask in zip(page, masks, strict=True))

@@ -5,7 +5,7 @@ from itertools import count
 
 import pytest
 
-from iotdb_cluster.apps.rename import copying
+from iotdb_cluster.apps.copying import series_scans
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.server.requests.watches import DatabaseWatch
 from iotdb_cluster.types.plans import WatchStep
@@ -377,7 +377,7 @@ def test_a_database_that_is_created_again_after_the_seal_stays(scene, monkeypatc
 
 
 def test_many_devices_are_copied_in_batches(scene, monkeypatch):
-    monkeypatch.setattr(copying, "_DEVICES_AT_ONCE", 3)
+    monkeypatch.setattr(series_scans, "_DEVICES_AT_ONCE", 3)
     for number in range(8):
         insert(scene, f"{OLD}.d{number}", number % 3, number)
     before = content(scene, OLD)
