@@ -109,7 +109,7 @@ def wrong_beats(node: LocalNode, written: Mapping[str, int]) -> Iterator[str]:
     with SeriesReader((node.ip, node.meta_port)) as reader:
         for site, count in written.items():
             numbers = np.arange(1, count + 1)
-            if any(differences(Points(numbers, numbers), reader.read(f"{site}.beat.number"))):
+            if any(differences(Points(numbers, numbers.astype(np.float64)), reader.read(f"{site}.beat.number"))):
                 yield f"{site}.beat.number on {node.name}"
 
 

@@ -153,7 +153,7 @@ class SteadyWriters(Writers):
                     number = self.written[site.path] + 1
                     begun_s = time.monotonic()
                     with self._timed(site):
-                        session.insert_row(f"{site.path}.beat", number, ["number"], [number])
+                        session.insert_row(f"{site.path}.beat", number, ["number"], [float(number)])
                     self.written[site.path] = number
                     durations_s.append(time.monotonic() - begun_s)
                     pause_s = max(BEAT_S, PAUSE_FACTOR * min(durations_s))

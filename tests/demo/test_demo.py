@@ -240,7 +240,7 @@ def test_the_details_of_a_step_follow_it_and_stay_indented():
 
 @pytest.mark.parametrize(("found", "is_good"), [([1, 2, 3], True), ([1, 3], False), ([1, 2, 3, 4], False)])
 def test_a_beat_that_is_missing_or_too_many_is_found(monkeypatch, found, is_good):
-    points = Points(np.array(found, np.int64), np.array(found, np.int64))
+    points = Points(np.array(found, np.int64), np.array(found, np.float64))
     read_with(monkeypatch, grow_and_shrink, lambda port, path: points)
     faults = list(grow_and_shrink.wrong_beats(NODES[1], {"root.site00": 3}))
     assert ([] if is_good else ["root.site00.beat.number on node1"]) == faults
