@@ -433,13 +433,11 @@ def administrator_calls(node: Sequence[str] | None, user: str, password: str) ->
     logged_in(node, user, password, needs_quorum=True).close()
     nodes = client_nodes(node)
     # On a replica that lags, a merge would miss existing points, and overwrite them.
-    # A restore must bring back whatever was stored, so its session is not guarded.
     account = Account(
         user,
         password,
         "UTC",
         SqlDialect.V2020,
-        is_guarded=False,
         tls=tls_for(nodes[0]),
         configuration={STRONG_READS: "true"},
     )

@@ -46,8 +46,16 @@ class _Login:
 
         try:
             # A part may be sent twice. So an import survives the death of a leader that it has just called.
+            # The import judges the unit of a file's times itself, because only it sees their text and their heading.
             session = logged_in(
-                self.node, self.user, self.password, time_zone=self.zone, direct=True, repeatable=True, transfers=True
+                self.node,
+                self.user,
+                self.password,
+                time_zone=self.zone,
+                direct=True,
+                repeatable=True,
+                transfers=True,
+                elapsed_times=True,
             )
             return opened.enter_context(session)
         except CommandRefused as error:

@@ -29,6 +29,7 @@ from iotdb_cluster.protocol.wire.codec import ApplicationError
 from iotdb_cluster.server.node.configuration.config import load
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.option_defaults import CONFIGURED
+from iotdb_cluster.types.client_kinds import ClientKind
 from iotdb_cluster.types.identity import address_text
 
 if TYPE_CHECKING:
@@ -68,7 +69,7 @@ def logged_in(
     only how long the connection is silent.
     """
     nodes = client_nodes(node)
-    session = _session_class(transfers=transfers)(nodes, user, password, dialect=dialect, is_guarded=True, **more)
+    session = _session_class(transfers=transfers)(nodes, user, password, dialect=dialect, kind=ClientKind.TOOL, **more)
     try:
         session.open(within_ms=LOGIN_MS * len(nodes) + SLOW_LOGIN_MS)
     except TlsFailed as error:

@@ -43,6 +43,7 @@ from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.storage.columns.device_pages import Devices
 from iotdb_cluster.storage.columns.values import PACKED_TIME
 from iotdb_cluster.tls import File
+from iotdb_cluster.types.client_kinds import ClientKind
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 from iotdb_cluster.types.devices import RowChoice
 from iotdb_cluster.types.dialect import DIALECT_VARIABLE, KEEP_LAST, SqlDialect
@@ -123,7 +124,8 @@ class BaseSession:
     ) -> None:
         given = [nodes] if isinstance(nodes, str) else nodes
         addresses = [each for node in given for each in (parse_addresses([node]) if isinstance(node, str) else [node])]
-        self._account = Account(user, password, time_zone or local_time_zone(), _dialect_of(dialect))
+        self._account = Account(user, password, time_zone or local_time_zone(), _dialect_of(dialect), ClientKind.TOOL)
+        self._account.has_elapsed_times = elapsed_times
         self._account.configuration = {KEEP_LAST: ""} if keep_last else {}
         self._write_choices = WriteChoices(keep_last, elapsed_times)
         mode = None
@@ -561,6 +563,12 @@ class BaseSession:
     def write_choices(self) -> WriteChoices:
         """The arguments `keep_last` and `elapsed_times` of the session."""
         return self._write_choices
+
+    @property
+    def nodes_check_time_units(self) -> bool:
+        """False while a node of release 0.13.0 may be in the cluster. Delete when the minimum format is 14."""
+        with self._turn:
+            return self._logins.checks_time_units
 
     @property
     def time_zone(self) -> str:

@@ -16,6 +16,7 @@ from iotdb_cluster.client.tables.mixed_rows import DeviceColumns, MixedRows, row
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.tls import Tls
+from iotdb_cluster.types.client_kinds import ClientKind
 from iotdb_cluster.types.devices import STRONG_READS, DeviceScan, RowChoice
 from iotdb_cluster.types.dialect import ENDS_WITH_PASSWORD, REMOTE_CLIENT
 from iotdb_cluster.types.paths import ROOT
@@ -34,21 +35,18 @@ class InternalSession(BaseSession):
     We promise programs only what the manual shows, and it does not show this class. So its methods may change with any
     release, and a new internal call belongs here.
 
-    Unlike `Session`, it issues no `DataWarning`, and neither refuses timestamps after the year 2286
-    nor checks for other threads. The programs that use it check their input by the rules of their own protocols, and a
-    restore must write any time.
+    Unlike `Session`, it issues no `DataWarning`, and checks neither its rows nor for other threads.
     """
 
     _forwarded = _NOT_FORWARDED
 
-    def __init__(self, *arguments: Any, is_guarded: bool = False, **options: Any) -> None:
+    def __init__(self, *arguments: Any, kind: ClientKind = ClientKind.INTERNAL, **options: Any) -> None:
         """Create a session with the arguments of `Session`.
 
-        With `is_guarded`, the node refuses doubtful statements, as it always does for a `Session`. The commands and the
-        console set it. Programs that copy data or serve another product's protocol do not.
+        `kind` decides which slips the node refuses. A program that passes on the requests of users must name it.
         """
         super().__init__(*arguments, **options)
-        self._account.is_guarded = is_guarded
+        self._account.kind = kind
 
     # -- login ---------------------------------------------------------------------------------------------------------
 

@@ -13,6 +13,7 @@ from enum import StrEnum
 from typing import ClassVar
 
 from iotdb_cluster.sql.expressions import Constant, Expression
+from iotdb_cluster.sql.slips import BareTime
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import TimeseriesSchema
 
@@ -58,6 +59,8 @@ class InsertRows(Statement):
     """For each of `times`, the nanoseconds that the cluster's unit has cut off, or `AT_NOW` or `AFTER_NOW`."""
     time_doubt: str = field(default="", repr=False, compare=False)
     """A message if one of the statement's local times is repeated or skipped by a change of the clocks."""
+    dates: frozenset[int] = field(default=frozenset(), repr=False, compare=False)
+    """The times that were written as dates, so that their unit is not in doubt."""
 
 
 AT_NOW, AFTER_NOW = -1, -2
@@ -75,7 +78,7 @@ class DeleteData(Statement):
     first: int = LEAST_TIME
     last: int = GREATEST_TIME
     uses_now: bool = field(default=False, repr=False, compare=False)
-    numeric_bounds: tuple[int, ...] | None = field(default=None, repr=False, compare=False)
+    bare_times: tuple[BareTime, ...] | None = field(default=None, repr=False, compare=False)
     """The bounds that were written as numbers, and not as dates. It is None for a call without SQL."""
     has_inner_bounds: bool = field(default=False, repr=False, compare=False)
     """True if a condition on values has bounds that `first` and `last` do not show, as in `bar < 0 OR time > 5`."""

@@ -9,7 +9,8 @@ TIME_SPAN_ONLY = "can only bound the time, as in time >= 2024-03-05 AND time < 2
 
 _OPPOSITE = {**OPPOSITE, "and": "or", "or": "and"}
 _ARITHMETIC = {"+": add, "-": sub, "*": mul}
-_TESTS = COMPARISONS | {"between", "not between", "in", "not in"}
+ORDER_TESTS = COMPARISONS | {"between", "not between", "in", "not in"}
+"""The tests that compare their first operand with each of the others."""
 
 
 def time_span(condition: Expression, *, negated: bool = False) -> tuple[int, int] | None:
@@ -31,9 +32,9 @@ def time_span(condition: Expression, *, negated: bool = False) -> tuple[int, int
         case "between", (Time() as time, low, high):
             return time_span(Call("and", (Call(">=", (time, low)), Call("<=", (time, high)))))
         case name, (Time(), bound):
-            return _bounded(name, _integer(bound))
+            return _bounded(name, integer_of(bound))
         case name, (bound, Time()):
-            return _bounded(MIRRORED.get(name, name), _integer(bound))
+            return _bounded(MIRRORED.get(name, name), integer_of(bound))
     return None
 
 
@@ -54,9 +55,9 @@ def inner_bounds(condition: Expression) -> list[int]:
         return [bound for term in condition.arguments for bound in inner_bounds(term)]
     if time_span(condition) is not None:
         return []
-    tests = [part for part in parts_of(condition) if isinstance(part, Call) and part.name in _TESTS]
+    tests = [part for part in parts_of(condition) if isinstance(part, Call) and part.name in ORDER_TESTS]
     operands = [operand for test in tests if Time() in test.arguments for operand in test.arguments]
-    return [bound for bound in map(_integer, operands) if bound is not None]
+    return [bound for bound in map(integer_of, operands) if bound is not None]
 
 
 def _bounded(operator: str, time: int | None) -> tuple[int, int] | None:
@@ -71,15 +72,15 @@ def _bounded(operator: str, time: int | None) -> tuple[int, int] | None:
     }.get(operator)
 
 
-def _integer(expression: Expression) -> int | None:
+def integer_of(expression: Expression) -> int | None:
     """Return the exact value of an expression of integer constants with `+`, `-` and `*`, or None for any other
     expression."""
     match expression:
         case Constant(int(value)) if not isinstance(value, bool):
             return value
         case Call("negative", (operand,)):
-            return _integer(Call("-", (Constant(0, "0"), operand)))
+            return integer_of(Call("-", (Constant(0, "0"), operand)))
         case Call(name, (left, right)) if name in _ARITHMETIC:
-            first, second = _integer(left), _integer(right)
+            first, second = integer_of(left), integer_of(right)
             return None if first is None or second is None else int(_ARITHMETIC[name](first, second))
     return None

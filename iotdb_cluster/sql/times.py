@@ -221,10 +221,11 @@ def _offset(sign: str, hours: str, minutes: str) -> tzinfo:
 def time_literal(time: int, precision: Precision = Precision.MS) -> str:
     """Write a timestamp so that any statement accepts it.
 
-    The result is a number, or a date if the timestamp is before 1970, because the INSERT of IoTDB 0.10 takes no sign.
-    Raises `OverflowError` for a timestamp before the year 1.
+    The result is a number, or a date if the timestamp is before 1980. The INSERT of IoTDB 0.10 takes no sign, and a
+    small number may be refused as a year or as a time in another unit. Raises `OverflowError` for a timestamp before
+    the year 1.
     """
-    if time >= 0:
+    if time > precision.elapsed_max:
         return str(time)
     second, rest = to_datetime(time, UTC, precision)
     return f"{second.replace(tzinfo=None).isoformat()}.{rest:0{precision.digits}}+00:00"

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from iotdb_cluster.sql.expressions import Constant, Expression
+from iotdb_cluster.sql.slips import NO_SLIPS, Slips
 from iotdb_cluster.sql.statements import QueryStatement
 from iotdb_cluster.sql.times import CalendarDuration
 from iotdb_cluster.types.helpers.frozen import value
@@ -187,6 +188,7 @@ class Query(QueryStatement):
     into: tuple[IntoDevice, ...] = ()
     characters: int = field(default=0, compare=False)
     """The length of the statement's text, as a measure of the memory that this tree takes."""
+    slips: Slips = field(default=NO_SLIPS, repr=False, compare=False)
     fill_at: Fill | None = None
     aligned: bool = True
 

@@ -14,13 +14,7 @@ NODE_FORMAT = "newest_format"
 PROGRESS_NOTES = "progress_notes"
 """The key with which our client says that empty frames may precede a response while its request advances."""
 KEEP_LAST = "keep_last"
-"""The key with which a guarded client lets its INSERTs replace values that have the same timestamp."""
-
-GUARDED = "guarded"
-"""The key with which a client says that it would rather get a refusal than a result or effect that is probably wrong.
-
-`Session`, DB-API, the commands and the console send it. IoTDB's clients, REST, MQTT and pipes do not.
-"""
+"""The key with which a client lets its INSERTs replace values that have the same timestamp."""
 ENDS_WITH_PASSWORD = "ends_with_password"
 """The key with which a gateway asks the node to end the session when its password changes.
 

@@ -1,5 +1,6 @@
 """The unit in which a cluster counts time. It is chosen when the cluster is bootstrapped, and never changes."""
 
+import re
 from enum import StrEnum
 
 from iotdb_cluster.errors import ValueRefused
@@ -15,7 +16,9 @@ A range that is open at one end has one of these two limits there.
 _DIGITS = {"ms": 3, "us": 6, "ns": 9}
 _UNITS_NS = {"ms": 10**6, "us": 10**3, "ns": 1}
 _LATEST = {"ms": 10**13, "us": 10**16, "ns": GREATEST_TIME}
+_ELAPSED_MAX = {unit: 3_653 * 86_400 * 10**digits for unit, digits in _DIGITS.items()}
 _SPANS = {"ms": "all years", "us": "all years", "ns": "from September 1677 to April 2262"}
+_WRONG_UNIT = re.compile(r"the time -?\d+ (?:looks like|is centuries away)")
 
 FIRST_SET_TIME_S = 1_577_836_800
 """The start of 2020. A machine whose clock shows an earlier time has no battery, and has not reached NTP yet."""
@@ -64,6 +67,11 @@ class Precision(StrEnum):
         """The latest time that the current dialect writes, as in IoTDB: in the year 2286, or the last of 64 bits."""
         return _LATEST[self]
 
+    @property
+    def elapsed_max(self) -> int:
+        """The latest *early* time, ten years after 0. Such times count from the start of a recording, or are slips."""
+        return _ELAPSED_MAX[self]
+
     def check(self, time: int) -> None:
         """Raise `ValueRefused` for a time that is out of range for this unit, which usually means that it is in a finer
         one.
@@ -79,6 +87,11 @@ class Precision(StrEnum):
     def from_ns(self, time_ns: int) -> int:
         """Convert a time in nanoseconds to this unit, rounding down."""
         return time_ns * self.per_second // 10**9
+
+
+def names_wrong_unit(message: str) -> bool:
+    """Tell whether a node's message refuses a timestamp for its unit. The statuses of IoTDB have no field for that."""
+    return _WRONG_UNIT.match(message) is not None
 
 
 def wrong_unit(time: int, unit: str) -> str:

@@ -26,6 +26,7 @@ from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.query.cursors import OpenQuery
+from iotdb_cluster.types.client_kinds import ClientKind
 from tests.nodes.rig import RunningNode, one_node
 
 CTRL_C, CTRL_D, ENTER, TAB, UP = "\x03", "\x04", "\r", "\t", "\x1b[A"
@@ -53,7 +54,7 @@ def typed(node: RunningNode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
         with (
             create_pipe_input() as keyboard,
             create_app_session(input=keyboard, output=DummyOutput()),
-            InternalSession([node.client_address], is_guarded=True) as session,
+            InternalSession([node.client_address], kind=ClientKind.TOOL) as session,
         ):
             keyboard.send_text("".join(keys))
             statements = Statements(session, console, go_on=ask_to_continue, confirm=ask_to_confirm)

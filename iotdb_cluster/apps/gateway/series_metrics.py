@@ -19,6 +19,7 @@ from iotdb_cluster.apps.gateway.names import sql_nodes
 from iotdb_cluster.apps.gateway.requests import Call, HttpRefused
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.types import second_series
+from iotdb_cluster.types.client_kinds import ClientKind
 from iotdb_cluster.types.paths import ROOT, name_of, nodes_of, split_series, stored_path
 
 SERIES_MAX_COUNT = 10_000
@@ -62,7 +63,7 @@ def series_metrics(call: Call) -> Response:
     """
     found: dict[tuple[str, str], _Series] = {}
     counts: dict[str, int] = {}
-    with call.session(for_user_sql=True) as session:
+    with call.session(for_user_sql=True, kind=ClientKind.LIBRARY) as session:
         for pattern in _patterns_of(call):
             matched = _with_second_series(session, pattern)
             counts[pattern] = len(matched)

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.mistaken_units import is_early, recent_ranges
+from iotdb_cluster.storage.columns.mistaken_units import is_early, recent_years
 from iotdb_cluster.storage.columns.values import Times
 
 Lines = tuple[Sequence[str], Times]
@@ -52,7 +52,7 @@ class Recordings:
 
     @cached_property
     def _evidence(self) -> _Evidence:
-        ranges = recent_ranges(self._unit_ns, self._now_ns)
+        ranges = dict(recent_years(self._now_ns).in_coarser_units(self._unit_ns))
         recordings: set[str] = set()
         extents: dict[str, tuple[int, int]] = {}
         has_present_times = False

@@ -7,9 +7,16 @@ import numpy as np
 
 from iotdb_cluster.client.calls.leader_calls import NumberedBlock, by_leader, run_in_parallel
 from iotdb_cluster.client.connections.logins import Login, Logins
-from iotdb_cluster.client.connections.statuses import check, error_of_rows, error_of_status, had_no_effect, node_too_old
+from iotdb_cluster.client.connections.statuses import (
+    TimeRefused,
+    check,
+    error_of_rows,
+    error_of_status,
+    had_no_effect,
+    node_too_old,
+)
 from iotdb_cluster.client.tables.blocks import TableBlock
-from iotdb_cluster.errors import MalformedInput, OutcomeUnknown, RequestError, RowsRefused
+from iotdb_cluster.errors import MalformedInput, OutcomeUnknown, RequestError, RowsRefused, ValueRefused
 from iotdb_cluster.protocol.payloads.blocks import decode_positions
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.protocol.wire import structs
@@ -177,6 +184,11 @@ def _may_repeat(error: RequestError, *, repeatable: bool) -> bool:
     return had_no_effect(error) or (repeatable and isinstance(error, OutcomeUnknown))
 
 
+class TimesRefused(RowsRefused, ValueRefused):
+    """Rows were refused, and all of them for the unit of their timestamps."""
+
+
 def check_all_written(refused: Refused, count: int) -> None:
     if refused:
-        raise RowsRefused(dict(sorted(refused.items())), count)
+        error = TimesRefused if all(isinstance(each, TimeRefused) for each in refused.values()) else RowsRefused
+        raise error(dict(sorted(refused.items())), count)

@@ -20,9 +20,9 @@ from iotdb_cluster.errors import (
 from iotdb_cluster.protocol.rpc.caller import ThriftClient, liveness_at
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.tls import Tls
+from iotdb_cluster.types.client_kinds import CHECKS_TIME_UNITS, CLIENT_KIND, ELAPSED_TIMES, GUARDED, ClientKind
 from iotdb_cluster.types.dialect import (
     DEFAULT_PASSWORD_REFUSED,
-    GUARDED,
     NODE_FORMAT,
     PROGRESS_NOTES,
     SQL,
@@ -52,13 +52,14 @@ class Account:
     password: str
     time_zone: str
     dialect: SqlDialect = SqlDialect.V2020
-    is_guarded: bool = True
-    """True if the node should refuse statements whose result or effect is probably not what the user has meant."""
+    kind: ClientKind = ClientKind.INTERNAL
     tls: Tls | None = None
     configuration: Mapping[str, str] = field(default_factory=dict)
     """More entries for `openSession`."""
     consistency: str | None = None
     """The level of the last SET CONSISTENCY LEVEL. None leaves it to the node's setting."""
+    has_elapsed_times: bool = False
+    """True if the node should take the written timestamps as they are, even if they look like those of another unit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +73,9 @@ class Login:
     """The unit of the cluster's times."""
     node_format: int | None = None
     """The newest format that the node reads, even if its cluster uses an earlier one. Nodes before 0.7.0 name none."""
+
+    checks_time_units: bool = False
+    """True if all nodes of the cluster refuse writes in a wrong unit. Delete when the minimum format is 14."""
 
     @property
     def progressed_at_s(self) -> float:
@@ -114,6 +118,7 @@ class Logins:
         self._finder = RouteFinder(addresses, self._ask_layout, self._ask_node)
         self._by_leader: dict[Address, Failover[Login]] = {}
         self._precision: Precision | None = None
+        self._checks_time_units: bool | None = None
 
     @property
     def address(self) -> Address:
@@ -131,6 +136,13 @@ class Logins:
         if self._precision is None:
             self._precision = self._any.run(lambda login, timeout_ms: login.precision, repeatable=True)
         return self._precision
+
+    @property
+    def checks_time_units(self) -> bool:
+        """Whether the first login found that all nodes check time units. Delete when the minimum format is 14."""
+        if self._checks_time_units is None:
+            self._checks_time_units = self._any.run(lambda login, timeout_ms: login.checks_time_units, repeatable=True)
+        return self._checks_time_units
 
     def failover_for(self, device: str | None = None) -> Failover[Login]:
         """Return the connection for a call. With `direct`, the rows of a device go to its leader first, if known."""
@@ -254,7 +266,9 @@ class Logins:
                     WAIT_MAX: f"{self._timeout_ms * OVERLOAD_WAIT_SHARE:.0f}",
                     NODE_FORMAT: "",
                     PROGRESS_NOTES: "",
-                    **({GUARDED: ""} if account.is_guarded else {}),
+                    CLIENT_KIND: account.kind.value,
+                    **({GUARDED: ""} if account.kind is ClientKind.TOOL else {}),
+                    **({ELAPSED_TIMES: ""} if account.has_elapsed_times else {}),
                     **account.configuration,
                 },
             )
@@ -275,7 +289,14 @@ class Logins:
         # A silent node may only be busy. To give it up early helps only if there is another one.
         if has_others or len(self._addresses) > 1:
             client.is_alive = liveness_at(address, SERVICE, "getProperties", account.tls, round_trip_s)
-        return Login(address, client, answer.sessionId, precision, _format_of(answer))
+        return Login(
+            address,
+            client,
+            answer.sessionId,
+            precision,
+            _format_of(answer),
+            CHECKS_TIME_UNITS in (answer.configuration or {}),
+        )
 
 
 def _set_consistency(client: ThriftClient, session_id: int, level: str, timeout_ms: int) -> None:

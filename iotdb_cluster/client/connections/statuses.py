@@ -18,9 +18,11 @@ from iotdb_cluster.errors import (
     StatusCode,
     StatusError,
     Unsupported,
+    ValueRefused,
 )
 from iotdb_cluster.types.formats import FIRST_RELEASES, MINIMUM_FORMAT
 from iotdb_cluster.types.messages.stopped_queries import QUERY_KILLED, QUERY_TIMEOUT
+from iotdb_cluster.types.precision import names_wrong_unit
 
 _KINDS: dict[int, type[RequestError]] = {
     kind.code: kind for kind in (DiskNearlyFull, NotReady, OutcomeUnknown, NoLeader, ReadOnly)
@@ -29,6 +31,10 @@ _KINDS: dict[int, type[RequestError]] = {
 
 class NodeTooOld(Unsupported):
     """A node lacks something that all supported releases have."""
+
+
+class TimeRefused(StatusError, ValueRefused):
+    """A node has refused a timestamp for its unit. Programs catch it like the client's own refusals of a write."""
 
 
 def node_too_old(evidence: str) -> NodeTooOld:
@@ -72,6 +78,8 @@ def error_of(number: int, message: str) -> RequestError | None:
     """Return the error that a status code stands for, or None for success."""
     if number == StatusCode.SUCCESS_STATUS:
         return None
+    if number == ValueRefused.code and names_wrong_unit(message):
+        return TimeRefused(message, number)
     kind = _class_of(number, message)
     return StatusError(message, number) if kind is None else kind(message)
 

@@ -9,6 +9,7 @@ from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.sql.parser.statements import parse
 from iotdb_cluster.sql.rules import RULES, Rules
+from iotdb_cluster.sql.times import time_literal
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 from iotdb_cluster.types.paths import ROOT, WILDCARD, name_of, split_series, stored_path
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, Pattern, is_wildcard
@@ -66,10 +67,13 @@ class SchemaLookup:
         known = map(stored_path, self._column("SHOW DATABASES"))
         return [path for path in known if any(each.matches(path) for each in wanted)]
 
+    def _literal(self, time: int) -> str:
+        return str(time) if time < 0 else time_literal(time, self._session.precision)
+
     def points(self, patterns: Sequence[str], first: int = LEAST_TIME, last: int = GREATEST_TIME) -> dict[str, int]:
         """Count the points from `first` to `last` of each matching series that the user may read."""
-        bounds = [f"time >= {first}"] if first > LEAST_TIME else []
-        bounds += [f"time <= {last}"] if last < GREATEST_TIME else []
+        bounds = [f"time >= {self._literal(first)}"] if first > LEAST_TIME else []
+        bounds += [f"time <= {self._literal(last)}"] if last < GREATEST_TIME else []
         where = f" WHERE {' AND '.join(bounds)}" if bounds else ""
         found: dict[str, int] = {}
         for pattern in patterns:

@@ -1,8 +1,9 @@
 """Decides what happens to a statement that is valid, but whose result is probably not what its user has meant.
 
-A *doubt* is a message that names such a place in a statement, and shows how to say what is meant. The clients of IoTDB
-get IoTDB's result with the doubt as a warning. A *guarded* session, which is one of `Session`, DB-API, the commands or
-the console, gets a refusal instead. So a statement never has two different results, whichever way it comes in.
+A *doubt* is a message that names such a place in a statement, and shows how to say what is meant. A *guarded* session
+gets a refusal. IoTDB's own client libraries get IoTDB's result with the doubt as a warning, except for a statement that
+deletes data or writes a timestamp (`types/client_kinds.py`). So a statement never has two different results, whichever
+way it comes in.
 """
 
 from collections.abc import Sequence

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Awaitable, Mapping, Sequence
+from functools import partial
 from typing import cast
 
 import numpy as np
@@ -13,7 +14,7 @@ from iotdb_cluster.server.requests.account_checks import AccountChecks
 from iotdb_cluster.server.requests.ingest.layout import RowBlocks, with_exact_texts
 from iotdb_cluster.server.requests.ingest.parts import region_numbers
 from iotdb_cluster.server.requests.ingest.prepared_writes import PreparedRow, PreparedWrites
-from iotdb_cluster.server.requests.ingest.time_units import with_likely_times
+from iotdb_cluster.server.requests.ingest.time_units import TimeUnitCheck, have_usual_times
 from iotdb_cluster.server.requests.logins import Logins, WrongLogin
 from iotdb_cluster.server.requests.permissions import Permissions, permitted_rows
 from iotdb_cluster.server.requests.refusals import record_causes, record_failed_login, record_refused_login
@@ -22,10 +23,10 @@ from iotdb_cluster.server.requests.statements.executor import Statements
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.rules import rules_at_login
 from iotdb_cluster.types.block import database_runs
+from iotdb_cluster.types.client_kinds import kind_at_login, states_its_times
 from iotdb_cluster.types.dates.time_zones import normalised
 from iotdb_cluster.types.dialect import (
     ENDS_WITH_PASSWORD,
-    GUARDED,
     KEEP_LAST,
     PROGRESS_NOTES,
     REMOTE_CLIENT,
@@ -100,7 +101,10 @@ class Clients:
         session = self.sessions.open(caller, login, rules_at_login(protocol, configuration.get(SQL)), protocol)
         session.password = password or ""
         session.has_current_password = lambda: self._logins.is_current(login, session.password)
-        session.is_guarded = GUARDED in configuration
+        session.kind = kind_at_login(protocol, configuration)
+        session.checks_time_units = session.kind.refuses_slips and not states_its_times(configuration)
+        is_current = not session.rules.has_2020_syntax
+        session.refuses_late_times = session.checks_time_units or (session.kind.refuses_slips and is_current)
         session.keeps_last = KEEP_LAST in configuration
         session.is_confirmed = is_confirmed
         session.ends_with_password = ENDS_WITH_PASSWORD in configuration
@@ -148,12 +152,17 @@ class Clients:
         Return the errors of refused rows and values, by position in the request.
         """
         rows = with_exact_texts(rows, session.rules)
-        rows, permissions = with_likely_times(rows, self.node.precision), Permissions(self.node, session)
+        permissions = Permissions(self.node, session)
         permitted = permitted_rows(rows, permissions)
         if len(permitted.refusals) > len(rows.refusals):
             await permissions.confirm()
             permitted = permitted_rows(rows, permissions)
+        if not have_usual_times(permitted, self.node.precision):
+            permitted = await self.time_unit_check(session).checked(permitted)
         return await self.writes.of(session).insert_rows(permitted, self.node.context.write_deadline())
+
+    def time_unit_check(self, session: Session) -> TimeUnitCheck:
+        return TimeUnitCheck(self.node, session, partial(self.statements.new_context, session, is_change=True))
 
     def insert_prepared(self, row: PreparedRow, session: Session) -> Awaitable[RequestError | None]:
         """Write a row that fits a prepared write of the session's user. The result is the row's error, if any."""

@@ -11,6 +11,7 @@ from iotdb_cluster.cluster.metagroup.accounts import Accounts
 from iotdb_cluster.errors import Busy, RequestError, StatusCode
 from iotdb_cluster.sql.rules import PLAIN_2020, Rules
 from iotdb_cluster.storage.columns.latest_values import LatestValues
+from iotdb_cluster.types.client_kinds import ClientKind
 from iotdb_cluster.types.dialect import ClientProtocol
 
 SESSIONS_MAX_COUNT = 100_000
@@ -77,15 +78,16 @@ class Session:
 
     Only those clients ask at the login to be notified of the progress of long calls, which is how they are recognized.
     """
-    is_guarded: bool = False
-    """True for `Session`, DB-API, the commands and the console, whose doubtful statements are refused.
-
-    All other clients get what IoTDB would give them, and so do continuous queries, pipes and restores.
-    """
+    kind: ClientKind = ClientKind.INTERNAL
+    """Who has logged in. Continuous queries run in sessions of the default kind."""
+    checks_time_units: bool = False
+    """True if a written timestamp is refused if it looks like one in another unit."""
+    refuses_late_times: bool = False
+    """True if a written timestamp after the year 2286 is refused, whatever the rules of its block say."""
     keeps_last: bool = False
-    """True if an INSERT of a guarded session may replace a value with which it collides."""
+    """True if an INSERT may replace a value with which it collides."""
     latest_values: LatestValues | None = field(default=None, repr=False)
-    """What the INSERTs of a guarded session have last written to each series. It is None before the first one."""
+    """What the INSERTs have last written to each series, if collisions are refused. None before the first one."""
     reports_refusals: bool = False
     """True if the client itself reports its refused rows for SHOW REFUSED WRITES."""
     consistency: str | None = None
@@ -111,6 +113,11 @@ class Session:
     """
     checked_accounts: Accounts | None = None
     """The accounts with which `Sessions.check` has last passed."""
+
+    @property
+    def is_guarded(self) -> bool:
+        """True if the session's doubtful queries are refused, instead of getting IoTDB's result with a warning."""
+        return self.kind.refuses_doubtful_queries
 
     @property
     def user(self) -> str:

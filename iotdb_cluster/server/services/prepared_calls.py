@@ -23,6 +23,7 @@ from iotdb_cluster.server.requests.clients import Clients
 from iotdb_cluster.server.requests.ingest.layout import RowBlocks
 from iotdb_cluster.server.requests.ingest.parts import routed_block, routed_plan
 from iotdb_cluster.server.requests.ingest.prepared_writes import PreparedRow, PreparedWrite, ReadRow
+from iotdb_cluster.server.requests.ingest.time_units import needs_check
 from iotdb_cluster.server.requests.sessions import Caller, Session
 from iotdb_cluster.storage.columns.values import may_not_fit
 from iotdb_cluster.system.large_requests import LARGE_BYTES
@@ -142,7 +143,7 @@ class PreparedCalls:
             if method == "insertRecord":
                 read_row = _reader_of_record(codes, _types_in(request.values, codes), _tail_of(request))
             else:
-                read_row = _reader_of_block(values_bytes, placed.block.rules.checks_time_unit)
+                read_row = _reader_of_block(values_bytes)
             write = PreparedWrite(group, sent[: -8 - values_bytes], b"", read_row)
             return self._verified(write, sent, method, request, session, checked)
 
@@ -178,7 +179,10 @@ def _reader_of_texts(count: int) -> ReadRow:
         values = message[at:-13]
         if True in read_texts(values, 0, checks) and not session.rules.rounds_integers:
             return None
-        return (message[-10:-2], values) if message[-13:-10] == _BEFORE_TIME and message[-2:] == _END else None
+        if message[-13:-10] != _BEFORE_TIME or message[-2:] != _END:
+            return None
+        time = message[-10:-2]
+        return None if needs_check(int.from_bytes(time, signed=True), session, state.precision) else (time, values)
 
     return read_row
 
@@ -205,7 +209,7 @@ def _reader_of_record(codes: str, types: tuple[int, ...], tail: bytes) -> ReadRo
 
     def read_row(message: bytes, at: int, session: Session, state: MetaState) -> tuple[bytes, bytes] | None:
         fields = unpack(message[at:])
-        if fields[::2] != fixed or fields[-2] > state.precision.latest:
+        if fields[::2] != fixed or needs_check(fields[-2], session, state.precision):
             return None
         return fields[-2].to_bytes(8, "little", signed=True), pack(*fields[1:-2:2])
 
@@ -213,7 +217,7 @@ def _reader_of_record(codes: str, types: tuple[int, ...], tail: bytes) -> ReadRo
 
 
 @lru_cache(256)
-def _reader_of_block(values_bytes: int, checks_time_unit: bool) -> ReadRow:
+def _reader_of_block(values_bytes: int) -> ReadRow:
     """Return the reader for the rest of an `insertBlocks`, whose block is copied as it is."""
 
     def read_row(message: bytes, at: int, session: Session, state: MetaState) -> tuple[bytes, bytes] | None:
@@ -221,7 +225,7 @@ def _reader_of_block(values_bytes: int, checks_time_unit: bool) -> ReadRow:
         time, tail = message[at : at + 8], message[end:]
         if tail not in (_END, _BEFORE_TAG_KEYS_VERSION + state.tag_keys.version.to_bytes(8, signed=True) + _END):
             return None
-        if checks_time_unit and int.from_bytes(time, "little", signed=True) > state.precision.latest:
+        if needs_check(int.from_bytes(time, "little", signed=True), session, state.precision):
             return None
         return time, message[at + 8 : end]
 

@@ -45,9 +45,8 @@ def insert(reader: Reader) -> InsertRows:
         return InsertRows(device, measurements, (), tuple(rows), aligned)
     times = tuple([_time(with_quoted_time(reader, row[at])) for row in rows])
     values = tuple([row[:at] + row[at + 1 :] for row in rows])
-    return InsertRows(
-        device, measurements, times, values, aligned, tuple(rests_ns), reader.doubt_about_dates(are_bounds=False)
-    )
+    doubt = reader.doubt_about_dates(are_bounds=False)
+    return InsertRows(device, measurements, times, values, aligned, tuple(rests_ns), doubt, frozenset(reader.dates))
 
 
 def _column(reader: Reader) -> tuple[Token, str]:

@@ -1,9 +1,9 @@
 """Parses DELETE FROM."""
 
 from iotdb_cluster.sql.expressions import paths_in
-from iotdb_cluster.sql.parser.month_or_minute import check_durations
 from iotdb_cluster.sql.parser.reader import Reader
 from iotdb_cluster.sql.parser.select import condition
+from iotdb_cluster.sql.slips import NO_SLIPS, doubts_about_upper_bounds, slips_in
 from iotdb_cluster.sql.statements import DeleteByValue, DeleteData
 from iotdb_cluster.sql.time_spans import TIME_SPAN_ONLY, enclosing_span, inner_bounds, time_span
 from iotdb_cluster.types.paths import nodes_of
@@ -13,23 +13,27 @@ from iotdb_cluster.types.patterns import is_wildcard
 def delete(reader: Reader) -> DeleteData | DeleteByValue:
     """Parse the rest of `DELETE FROM patterns [WHERE condition]`.
 
-    The condition must be a time range, or in the current dialect a condition on values.
+    The condition must be a time range, or in the current dialect a condition on values. Except for clients of
+    IoTDB 0.10, a slip that its text shows is an error.
     """
     patterns = reader.patterns()
     token = reader.next
     if not reader.accept("WHERE"):
         return DeleteData(patterns)
-    start, where = reader.position, condition(reader)
-    check_durations(reader, start)
-    inner = inner_bounds(where)
+    where = condition(reader)
+    slips = NO_SLIPS
+    if not reader.is_strict:
+        slips = slips_in(reader.dates, where)
+        for doubt in (*slips.doubts, *doubts_about_upper_bounds(reader.dates, where)):
+            reader.invalid(token, f"nothing was deleted, because {doubt}")
 
     def points_in(span: tuple[int, int]) -> DeleteData:
         return DeleteData(
             patterns,
             *span,
             uses_now=reader.has_read_now,
-            numeric_bounds=_numeric_bounds(reader, *span, inner),
-            has_inner_bounds=bool(inner),
+            bare_times=slips.bare_times,
+            has_inner_bounds=bool(inner_bounds(where)),
             time_doubt=reader.doubt_about_dates(are_bounds=True),
         )
 
@@ -51,13 +55,3 @@ def delete(reader: Reader) -> DeleteData | DeleteByValue:
     else:
         return DeleteByValue(points_in(enclosing_span(where)), where)
     reader.invalid(token, problem, is_literal=True)
-
-
-def _numeric_bounds(reader: Reader, first: int, last: int, inner: list[int]) -> tuple[int, ...]:
-    """Return the ends of a time range as the statement gives them, and its `inner` bounds, except for the dates.
-
-    The range includes its ends, so `time > 5` begins at 6, but its bound is 5.
-    """
-    written = reader.dates | {int(token.text) for token in reader.tokens if token.kind == "integer"}
-    bounds = [beyond if beyond in written else end for end, beyond in ((first, first - 1), (last, last + 1))]
-    return tuple(bound for bound in (*bounds, *inner) if bound not in reader.dates)

@@ -2,6 +2,7 @@
 
 from iotdb_cluster.sql.expressions import COMPARISONS, MAX_DEPTH, NULL, Call, Constant, Expression, Path, Time, depth_of
 from iotdb_cluster.sql.parser.reader import NO_QUOTES, Reader, raise_semantic_error
+from iotdb_cluster.sql.slips import WrittenDate
 from iotdb_cluster.sql.times import BadTime, is_timestamp, timestamp_of
 from iotdb_cluster.sql.tokens import Token
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
@@ -77,7 +78,7 @@ def with_quoted_time(reader: Reader, constant: Constant) -> Constant:
         raise_semantic_error(f"{constant.text[:60]}: {error}")
     if not LEAST_TIME <= time <= GREATEST_TIME:
         raise_semantic_error(f"{constant.text[:60]}: the time does not fit in 64 bits")
-    reader.dates.add(time)
+    reader.dates[time] = WrittenDate(time, literal=constant.value)
     reader.date_texts.append(constant.value)
     return Constant(time, constant.text)
 

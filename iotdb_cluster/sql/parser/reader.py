@@ -11,6 +11,7 @@ from iotdb_cluster.sql.limits import MAX_DEPTH, MAX_PATHS
 from iotdb_cluster.sql.names import name_around, quotes_hint
 from iotdb_cluster.sql.parse_error import ParseError, shown
 from iotdb_cluster.sql.rules import Rules
+from iotdb_cluster.sql.slips import WrittenDate
 from iotdb_cluster.sql.times import (
     BadTime,
     CalendarDuration,
@@ -63,7 +64,7 @@ class Reader:
         self.is_continuous = False
         """Whether the statement is a continuous query, whose GROUP BY has no time range."""
         self.has_read_now = False
-        self.dates: set[int] = set()
+        self.dates: dict[int, WrittenDate] = {}
         """The times that have been read as a date or with `now()`, and not as a number."""
         self.date_texts: list[str] = []
         """The dates that have been read, as the statement spells them."""
@@ -251,19 +252,22 @@ class Reader:
             time = source.now
         else:
             return None
+        start, literal = (None, "") if token.key == "NOW" else (time, token.content)
+        durations: list[str] = []
         while with_durations and self.next.key in ("+", "-") and (self.peek(1).kind == "duration" or self.is_strict):
             sign = 1 if self.take().key == "+" else -1
             if source.rules.calendar_times:
                 length = self.calendar_duration()
             else:
                 length = CalendarDuration(0, self.duration(is_literal=True))
+            durations.append(self.peek(-1).text)
             try:
                 time = add_duration(time, length, sign, source.zone, source.precision)
             except OverflowError:
                 self.invalid(token, "a time with months or years must lie in the years 1 to 9998")
         if not LEAST_TIME <= time <= GREATEST_TIME:
             self.invalid(token, "the time does not fit in 64 bits", is_literal=True)
-        self.dates.add(time)
+        self.dates[time] = WrittenDate(start, tuple(durations), literal)
         return time
 
     def doubt_about_dates(self, *, are_bounds: bool) -> str:

@@ -8,10 +8,13 @@ from iotdb_cluster.sql.expressions import Call, Expression, Path, paths_in
 from iotdb_cluster.sql.parser import v2020_forms
 from iotdb_cluster.sql.parser.expressions import checked_depth, parse_constant, parse_expression, parse_keep
 from iotdb_cluster.sql.parser.reader import Reader, raise_semantic_error
+from iotdb_cluster.sql.slips import NO_SLIPS, BareTime, Slips, slips_in
 from iotdb_cluster.sql.times import CalendarDuration, duration_of, follows_skipped_midnight
 from iotdb_cluster.sql.tokens import Token
 from iotdb_cluster.sql.tree import REST, FillMethod, FillRule, GapFill, Grouping, Item, Query, SortBy, SortKey
 from iotdb_cluster.types.paths import ROOT, nodes_of
+
+_BY_VALUES = tree.VariationGroups | tree.ConditionGroups | tree.CountGroups
 
 
 def query(reader: Reader) -> Query:
@@ -32,7 +35,9 @@ def query(reader: Reader) -> Query:
     if into and (is_last or levels or tags):
         raise_semantic_error("select into: LAST, GROUP BY LEVEL and GROUP BY TAGS are not supported.")
     head = items, prefixes, where, grouping, levels, tags, having, order, fill
-    found = Query(*head, *cuts, by_device, is_last, into, len(reader.source.text))
+    found = Query(
+        *head, *cuts, by_device, is_last, into, len(reader.source.text), _slips(reader, items, where, having, grouping)
+    )
     if "DISABLE" in clauses:
         found = _not_aligned(found, clauses["DISABLE"])
     if reader.is_strict:
@@ -40,6 +45,26 @@ def query(reader: Reader) -> Query:
     if fill_rules:
         return v2020_forms.filled_at(found, fill_rules, clauses.get("WHERE") or clauses["FILL"])
     return found if is_last or reader.is_strict else _last_in_parentheses(found)
+
+
+def _slips(
+    reader: Reader,
+    items: tuple[Item, ...],
+    where: Expression | None,
+    having: Expression | None,
+    grouping: Grouping | None,
+) -> Slips:
+    """Examine the conditions of a query, and the time range of its windows."""
+    if reader.is_strict:
+        return NO_SLIPS
+    calls = [item.expression for item in items if isinstance(item.expression, Call)]
+    slips = slips_in(
+        reader.dates, where, having, grouping.control if isinstance(grouping, _BY_VALUES) else None, *calls
+    )
+    if reader.is_continuous or not isinstance(grouping, tree.TimeGroups):
+        return slips
+    bounds = [BareTime(time) for time in (grouping.start, grouping.end) if time not in reader.dates]
+    return slips._replace(bare_times=(*slips.bare_times, *bounds))
 
 
 def condition(reader: Reader) -> Expression:

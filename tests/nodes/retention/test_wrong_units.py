@@ -1,6 +1,7 @@
 """A TTL or a deletion in the wrong unit is refused, and deletes nothing."""
 
 import time
+from functools import partial
 from itertools import count
 
 import pytest
@@ -8,6 +9,7 @@ import pytest
 from iotdb_cluster import Session
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.types.client_kinds import ClientKind
 from tests.nodes.rig import one_node
 
 NOW_MS = time.time_ns() // 10**6
@@ -17,7 +19,7 @@ TIMES = [5, 1_710_313_200, NOW_MS - 2 * 86_400_000, NOW_MS]
 CLIENTS = {
     "ours": (Session, "current"),
     "ours in the 2020 dialect": (Session, "2020"),
-    "like those of IoTDB": (InternalSession, "current"),
+    "like those of IoTDB": (partial(InternalSession, kind=ClientKind.LIBRARY), "current"),
 }
 _numbers = count()
 
@@ -83,21 +85,6 @@ def test_delete_data_in_the_wrong_unit_deletes_nothing(session, db, last):
 
 
 @pytest.mark.parametrize(
-    ("ttl", "message"),
-    [("31536000", "8 hours 45 minutes"), ("6m", "6mo for months, or 360s"), ("1d6m", "1d6mo for months, or 1d360s")],
-)
-def test_only_our_entrances_refuse_minutes_and_long_numbers(session, db, ttl, message):
-    statement = f"SET TTL TO {db} {ttl}"
-    if isinstance(session, Session):
-        with pytest.raises(RequestError, match=message):
-            session.execute(statement)
-        assert TIMES == times_in(session, db)
-    else:
-        session.execute(statement)
-        assert TIMES[3:] == times_in(session, db)
-
-
-@pytest.mark.parametrize(
     ("statement", "left"),
     [
         ("SET TTL TO DB 6mo", TIMES[2:]),
@@ -108,9 +95,8 @@ def test_only_our_entrances_refuse_minutes_and_long_numbers(session, db, ttl, me
         ("ALTER DATABASE DB WITH TTL=1d, DATA_REGION_GROUP_NUM=1", TIMES[3:]),
         ("CREATE DATABASE DB_new WITH TTL=INF", TIMES),
         ("DELETE FROM DB.d.v WHERE time <= 100000000", TIMES[1:]),
-        ("DELETE FROM DB.d.v WHERE time <= 19991231", TIMES[1:]),
         ("DELETE FROM DB.d.v WHERE time <= 9223372036854775807", []),
-        ("DELETE FROM DB.d.v WHERE time < now() - 90m", TIMES[3:]),
+        ("DELETE FROM DB.d.v WHERE time < now() - 1h30m", TIMES[3:]),
         ("DELETE FROM DB.d.v WHERE time < 1710313200000", TIMES[2:]),
         ("DELETE FROM DB.d.v WHERE time = 1970-01-20T19:05:13.200", [5, *TIMES[2:]]),
         ("DELETE FROM DB.d.v WHERE time > 1970-01-20 AND time < 1970-01-21", [5, *TIMES[2:]]),

@@ -44,7 +44,7 @@ def run_rename(scene, old, new, *, before_call: Callable[[str], None] = lambda c
     def administrator_calls(_, user, password):
         addresses = [(node.host, CLIENT_PORT) for node in scene.nodes if node.is_alive and not node.may_be_removed]
         strong = {STRONG_READS: "true"}
-        yield Calls(addresses, Account(user, password, "UTC", SqlDialect.V2020, False, tls=None, configuration=strong))
+        yield Calls(addresses, Account(user, password, "UTC", SqlDialect.V2020, tls=None, configuration=strong))
 
     def exchange(client, method, arguments, timeout_ms):
         before_call(decode_message(RenameRequest, arguments[1]).action.name if method == "renameStep" else method)

@@ -26,6 +26,7 @@ from iotdb_cluster.apps.import_export.importer.parts import Progress
 from iotdb_cluster.client.connections.cluster_secrets import tls_flags
 from iotdb_cluster.client.internal_session import InternalSession, TransferSession
 from iotdb_cluster.errors import ClusterError, RequestError
+from iotdb_cluster.types.client_kinds import ClientKind
 
 NICENESS = 5
 """The amount by which the process lowers its priority, so that collectors' writes go first when CPU time is short."""
@@ -45,7 +46,8 @@ def _session_of(task: ImportTask, dialect: str) -> InternalSession:
         timeout_ms=task.timeout_ms,
         time_zone=task.time_zone,
         dialect=dialect,
-        is_guarded=True,
+        kind=ClientKind.TOOL,
+        elapsed_times=True,  # The import judges the unit of a file's times itself.
     )
     session.set_login_options(forwarded=task.configuration)
     return session

@@ -26,6 +26,7 @@ from iotdb_cluster.client.interactive.confirmations import confirmation_for
 from iotdb_cluster.client.interactive.script import Traits, may_have_password, statements_in, traits_of
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.types.client_kinds import ClientKind
 from iotdb_cluster.types.dialect import SqlDialect
 
 ROW_LIMIT = 1_000
@@ -47,7 +48,8 @@ def run(call: Call) -> Response:
     The tree and the charts set `skip_missing=true` for their own queries, and explain a missing series themselves.
     """
     limit = call.number("limit", ROW_LIMIT)
-    with call.session(for_user_sql=True, is_guarded=call.parameter("skip_missing") != "true") as session:
+    kind = ClientKind.LIBRARY if call.parameter("skip_missing") == "true" else ClientKind.TOOL
+    with call.session(for_user_sql=True, kind=kind) as session:
         sql = _text_of(call)
         if call.parameter("advice") != "true":
             return LongJsonResponse(_execute(session, sql, limit))
@@ -61,7 +63,7 @@ def download(call: Call) -> Response:
     """
 
     def parts() -> Generator[bytes]:
-        with call.session(for_user_sql=True, is_guarded=True) as session:
+        with call.session(for_user_sql=True, kind=ClientKind.TOOL) as session:
             yield from download_of(session, _text_of(call))
 
     return StreamedResponse(call.gateway, parts(), CSV)

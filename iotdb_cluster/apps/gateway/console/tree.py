@@ -11,6 +11,7 @@ from starlette.responses import JSONResponse, Response
 from iotdb_cluster.apps.gateway.names import sql_path
 from iotdb_cluster.apps.gateway.requests import Call
 from iotdb_cluster.client.internal_session import InternalSession
+from iotdb_cluster.types.client_kinds import ClientKind
 from iotdb_cluster.types.paths import ROOT, name_of, nodes_of
 
 PAGE_ROWS = 100
@@ -66,7 +67,7 @@ def search(call: Call) -> Response:
     words = [_pattern_of(word.strip(_QUOTES)) for word in _WORD.findall(text)]
     matches: dict[str, list[str]] = {}
     # Only the current dialect lists labels.
-    with call.session(timeout_ms=TIMEOUT_MS, for_user_sql=True) as session:
+    with call.session(timeout_ms=TIMEOUT_MS, for_user_sql=True, kind=ClientKind.LIBRARY) as session:
         for path, labels in _labelled_series(session, with_keys="=" in text):
             missing = _words_outside(path, words)
             if all(any(word.search(_folded(label)) for label in labels) for word in missing):

@@ -18,8 +18,7 @@ STATEMENTS_MAX_COUNT = 1_000
 
 _STATEMENT = re.compile(r'(?:"(?:[^"\\]++|\\.)*+"?|[^";]++)++', re.DOTALL)
 _NAME = r"""("(?:[^"\\]++|\\.)++"|[^\s";]++)"""
-_UNIT_MS = {"w": 604_800_000, "d": 86_400_000, "h": 3_600_000, "ms": 1, "m": 60_000, "s": 1_000}
-_DURATION_PART = rf"([0-9]{{1,12}})({'|'.join(_UNIT_MS)})"
+_FOR_EVER = re.compile(r"(?:0++[a-z]*+)*+|INF", re.IGNORECASE)
 _OPTIONS = r"(?:\s+DURATION\s+(\w++))?(?:\s+REPLICATION\s+\d++)?(?:\s+SHARD\s+DURATION\s+\w++)?"
 _FORMS = {
     "create": rf"CREATE\s+DATABASE\s+(?:IF\s+NOT\s+EXISTS\s+)?{_NAME}(?:\s+WITH{_OPTIONS}(?:\s+NAME\s+{_NAME})?)?",
@@ -71,12 +70,12 @@ class InfluxQL:
 
         Only a new database gets the duration as its TTL, so running a setup script again deletes nothing.
         """
-        ttl_ms = _duration_ms(duration)
         is_new = database not in self._names(sql_path(database))
-        if is_new:
+        if is_new and _FOR_EVER.fullmatch(duration):
             self._session.set_storage_group(path_of(database))
-            if ttl_ms:
-                self._session.execute(f"SET TTL TO {sql_path(database)} {ttl_ms}ms")
+        elif is_new:
+            # The node judges the duration as it was written, before it creates the database.
+            self._session.execute(f"CREATE DATABASE {sql_path(database)} WITH TTL={duration}")
         if is_new and policy not in DEFAULT_POLICIES:
             self.create_policy(policy, database, duration, "")
 
@@ -137,13 +136,6 @@ class InfluxQL:
 
 def _unquoted(text: str) -> str:
     return re.sub(r"\\(.)", r"\1", text[1:-1]) if text[:1] == '"' else text
-
-
-def _duration_ms(text: str) -> int:
-    """Convert an InfluxQL duration to milliseconds. The result 0 means forever."""
-    if text.upper() not in ("", "0", "INF") and not re.fullmatch(f"(?:{_DURATION_PART})+", text):
-        raise RequestError(f"the duration {text[:40]!r} is not valid: write it as 7d, 1h30m or INF")
-    return sum(int(number) * _UNIT_MS[unit] for number, unit in re.findall(_DURATION_PART, text))
 
 
 def _duration_text(ttl_ms: object) -> str:

@@ -311,7 +311,7 @@ class _Planner:
 
     def _parse_lines(self, options: ImportOptions) -> None:
         for file in self._line_files:
-            file.parse(self._precision, self._on_progress)
+            file.parse(self._on_progress)
         note_joined_policies(self._line_files)
         names = {name_of(field.name) for field in self._fields.all}
         if not self._files and (unknown := set(options.skip_columns) - names):

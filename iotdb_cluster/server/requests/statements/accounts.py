@@ -60,7 +60,7 @@ class AccountStatements:
             update.warn(revocation.warning(self._node.cluster.state.accounts))
             return
         if isinstance(statement, account_sql.GrantPrivileges):
-            update.doubt(_doubt_about_grant(statement))
+            update.doubt_effect(_doubt_about_grant(statement))
         await self._enter(self._change(statement), update.deadline)
         if isinstance(statement, account_sql.AlterUser) and statement.user == update.session.user:
             update.session.password = statement.password

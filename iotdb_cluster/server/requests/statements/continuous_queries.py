@@ -119,7 +119,8 @@ class ContinuousQueryChanges:
             query = query._replace(rules=newest_rules(query.time_zone, COMPARED_S.start))
         targets = await ContinuousQueryRun(node, query).targets()
         parts = await targets.bind(range(1))
-        warnings = list(warn_or_refuse(warnings_of(parts), is_guarded=self._session.is_guarded))
+        doubts = [*statement.query.slips.doubts, *warnings_of(parts)]
+        warnings = list(warn_or_refuse(doubts, is_guarded=self._session.is_guarded))
         has_targets = any(part.copies for part in parts)
         for error in targets.left_out.values():
             if isinstance(error, SharedTarget):

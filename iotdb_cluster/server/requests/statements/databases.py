@@ -21,7 +21,7 @@ from iotdb_cluster.server.requests.statements.schema_probe import SchemaProbe
 from iotdb_cluster.server.requests.statements.short_ttls import TtlFit
 from iotdb_cluster.server.requests.statements.ttl_warnings import coverage_warning
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
-from iotdb_cluster.server.requests.statements.wrong_units import check_ttl_unit
+from iotdb_cluster.server.requests.statements.wrong_units import check_ttl_unit, note_on_bare_ttl
 from iotdb_cluster.server.requests.ttl_changes import TtlChanges, databases_of_rule
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.types import paths
@@ -95,7 +95,7 @@ class DatabaseStatements:
 
     def _check_attributes(self, unknown: Sequence[str]) -> None:
         for name in unknown:
-            self._update.doubt(
+            self._update.doubt_effect(
                 f"{name[:60]} is no attribute of a database, so correct or remove it. "
                 "Only TTL and DATA_REGION_GROUP_NUM have an effect"
             )
@@ -135,6 +135,7 @@ class DatabaseStatements:
     async def set_ttl(self, statement: sql.SetTtl) -> None:
         check_ttl_unit(self._update, statement)
         await self._change_ttl(statement.database, statement.ttl_ms)
+        self._update.warn(note_on_bare_ttl(self._update, statement))
         await self._warn_of_ttl(statement)
 
     async def unset_ttl(self, path: str) -> None:

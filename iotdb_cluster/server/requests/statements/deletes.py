@@ -26,9 +26,9 @@ class DeleteStatements:
         self._deadline = update.deadline
         self._targets = DeleteTargets(update)
 
-    def check_times(self, statement: sql.DeleteData) -> bool:
+    async def check_times(self, statement: sql.DeleteData) -> bool:
         """Refuse a time range that is probably a mistake. Return False, after a warning, if it has no time at all."""
-        check_bounds(self._update, statement)
+        await check_bounds(self._update, statement, self._rules)
         self._update.doubt(statement.time_doubt)
         if statement.uses_now:
             check_now_for_delete(self._node, statement)
@@ -42,7 +42,7 @@ class DeleteStatements:
         return statement.first <= statement.last
 
     async def delete_points(self, statement: sql.DeleteData) -> None:
-        if not self.check_times(statement):
+        if not await self.check_times(statement):
             return
         await self._check_results_stay(statement)
         by_pattern = {pattern: await self._targets.of(pattern) for pattern in statement.patterns}
@@ -62,19 +62,19 @@ class DeleteStatements:
         The patterns have the meaning of the 2020 dialect, in which a path also matches all series below it.
         """
         statement = sql.DeleteData(patterns, last=last)
-        check_bounds(self._update, statement)
+        await check_bounds(self._update, statement, self._rules)
         await self._check_results_stay(statement)
         await self._targets.note_spread_series(patterns)
         self._update.affected += patterns
         await self._writes.delete_points(patterns, last, self._deadline, series=self._targets.series)
 
     async def _check_results_stay(self, statement: sql.DeleteData) -> None:
-        """Refuse, for a guarded session, to delete all points before some time if continuous queries would follow.
+        """Refuse to delete all points before some time if continuous queries would follow.
 
         Such a statement is mostly meant to free space, but it would also delete the downsampled history.
         """
         update = self._update
-        if not update.session.is_guarded or statement.first != LEAST_TIME or statement.last == GREATEST_TIME:
+        if not update.session.kind.refuses_slips or statement.first != LEAST_TIME or statement.last == GREATEST_TIME:
             return
         state, matches_below = self._node.cluster.ready_state(), self._rules.matches_below
         dependants = await find_dependants(state, update.finder, statement.patterns, matches_below=matches_below)
@@ -105,9 +105,9 @@ class DeleteStatements:
         await self._writes.delete_series(self._targets.to_send(targets), self._deadline, self._targets.series)
 
     async def check_unmatched(self, patterns: Sequence[str]) -> None:
-        """Warn of the patterns that match no series. For a guarded session, refuse those that are doubtful."""
+        """Warn of the patterns that match no series, and refuse those that are doubtful."""
         update = self._update
-        if not patterns or not update.session.is_guarded:
+        if not patterns or not update.session.kind.refuses_slips:
             update.warn_of_unmatched(patterns, "series")
             return
         paths = UnmatchedPaths(self._node, update.session, update.finder)

@@ -41,12 +41,15 @@ from iotdb_cluster.server.requests.statements.matching_rows import count_effect
 from iotdb_cluster.server.requests.statements.running_queries import RunningQueries
 from iotdb_cluster.server.requests.statements.unmatched_paths import UnmatchedPaths
 from iotdb_cluster.server.requests.statements.updates import UpdateExecutor
+from iotdb_cluster.server.requests.statements.wrong_units import doubt_about_bare_times, has_present_points
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.account_statements import AccountQuery
 from iotdb_cluster.sql.other_dialect import advice_on_dialect
 from iotdb_cluster.sql.parser.statements import parse
+from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.sql.tree import ExplainQuery, Query
+from iotdb_cluster.types.client_kinds import ClientKind
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.schema import DataType
 
@@ -57,6 +60,9 @@ PART_VALUES = 100_000
 
 This limits the memory, because parsed values take 60 times as much as their text.
 """
+
+_JUDGED_SERIES_MAX = 1_000
+"""The most series of a query whose points decide whether a small number in its condition is an elapsed time."""
 
 _INSERT = re.compile(r"\s*insert\b", re.IGNORECASE)
 _STATUS_SUBJECTS = frozenset({"version", "cluster", "datanodes", "available urls"})
@@ -114,7 +120,7 @@ class Statements:
         except SqlError as refusal:
             if tree_code is not None and isinstance(refusal, SqlTreeRefused):
                 refusal.code = tree_code
-            _extend(refusal, advice_on_dialect(parse_with, session.rules, is_guarded=session.is_guarded))
+            _extend(refusal, advice_on_dialect(parse_with, session.rules, is_guarded=session.kind is ClientKind.TOOL))
             raise
 
     async def admit(self, statement: sql.Statement, session: Session) -> None:
@@ -267,9 +273,12 @@ class Statements:
         planner = QueryPlanner(self._node, context, session.rules)
         bound = await self._bound(statement, planner, session)
         query, warnings = bound.query, []
+        doubts = await self._slips_of(
+            statement.query if isinstance(statement, ExplainQuery) else statement, bound, session
+        )
         if bound.unmatched and session.is_guarded:
             warnings += await UnmatchedPaths(self._node, session, planner.catalog).check(bound.unmatched)
-        warnings += warn_or_refuse(doubts_about(bound), is_guarded=session.is_guarded)
+        warnings += warn_or_refuse([*doubts, *doubts_about(bound)], is_guarded=session.is_guarded)
         context.assumptions.check = partial(_check_assumptions, context, session)
         if isinstance(statement, ExplainQuery) and statement.counts_changes:
             answer = await IntoChanges(planner, context, permissions).answer(bound)
@@ -282,6 +291,15 @@ class Statements:
         else:
             answer = planner.answer(bound)
         return replace(answer, warnings=[*warnings, *answer.warnings]) if warnings else answer
+
+    async def _slips_of(self, query: Query, bound: BoundQuery, session: Session) -> Sequence[str]:
+        """Return the doubts about the conditions of a query as they were written."""
+        doubts, bare_times = query.slips
+        if not bare_times or not (doubt := doubt_about_bare_times(self._node, session, bare_times)):
+            return doubts
+        paths = [series.path for series in bound.series[:_JUDGED_SERIES_MAX]]
+        is_slip = await has_present_points(self._node, partial(self.new_context, session), paths, CURRENT)
+        return [*doubts, doubt] if is_slip else doubts
 
     async def _bound(self, statement: Query | ExplainQuery, planner: QueryPlanner, session: Session) -> BoundQuery:
         """Bind a query to the series that the user may read."""

@@ -7,13 +7,14 @@ from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.ingest.layout import RowBlocks, blocks_of_plans, with_exact_texts
 from iotdb_cluster.server.requests.ingest.literals import LiteralRows, StatementRows
-from iotdb_cluster.server.requests.ingest.time_units import with_likely_times
+from iotdb_cluster.server.requests.ingest.time_units import TimeUnitCheck, have_usual_times, needs_check
 from iotdb_cluster.server.requests.ingest.typed_rows import blocks_of_typed_rows
 from iotdb_cluster.server.requests.statements.insert_collisions import InsertCollisions
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.server.requests.writes import row_plan
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.storage.columns.values import may_not_fit
+from iotdb_cluster.types.client_kinds import ClientKind
 from iotdb_cluster.types.plans import InsertPlan, PlanKind
 
 
@@ -30,11 +31,11 @@ class InsertStatements:
     async def insert(self, statements: Sequence[sql.InsertRows]) -> list[Outcome]:
         """Write the rows of INSERT statements together, and return an outcome for each.
 
-        The caller has checked the privileges. For a guarded session, values that collide refuse all statements, and so
-        does a local time that the clocks repeat or skip.
+        The caller has checked the privileges. A local time that the clocks repeat or skip refuses all statements. So
+        do values that collide, unless the client keeps the last value.
         """
         self._update.doubt(next((statement.time_doubt for statement in statements if statement.time_doubt), ""))
-        if not self._session.is_guarded:
+        if not self._session.kind.refuses_collisions:
             return await self._insert(statements)
         collisions = InsertCollisions(self._node, self._session, statements)
         collisions.check()
@@ -44,7 +45,7 @@ class InsertStatements:
 
     async def insert_one(self, statement: sql.InsertRows) -> None:
         self._update.doubt(statement.time_doubt)
-        if not self._session.is_guarded:
+        if not self._session.kind.refuses_collisions:
             return await self._insert_one(statement)
         collisions = InsertCollisions(self._node, self._session, [statement])
         collisions.check()
@@ -54,14 +55,15 @@ class InsertStatements:
     async def _insert(self, statements: Sequence[sql.InsertRows]) -> list[Outcome]:
         if self._rules.inserts_texts:
             return await self._write(statements, self._text_rows, blocks_of_plans)
-        literals = LiteralRows(self._node.now(), takes_bytes_as_text=self._session.is_guarded)
+        literals = LiteralRows(self._node.now(), takes_bytes_as_text=self._session.kind is ClientKind.TOOL)
         await literals.read_types(statements, self._finder)
         return await self._write(statements, literals.rows_of, blocks_of_typed_rows)
 
     async def _insert_one(self, statement: sql.InsertRows) -> None:
         first, *others = statement.rows
         needs_no_check = self._rules.rounds_integers or not any(may_not_fit(each.text) for each in first)
-        if self._rules.inserts_texts and needs_no_check and not others:
+        has_usual_time = not (statement.times and needs_check(statement.times[0], self._session, self._node.precision))
+        if self._rules.inserts_texts and needs_no_check and has_usual_time and not others:
             for plan in self._text_rows(statement).rows:
                 await self._writes.execute(PlanKind.INSERT, statement.device, encode_plan(plan), self._deadline)
             return
@@ -85,7 +87,10 @@ class InsertStatements:
             except RequestError as refusal:
                 outcomes[number] = refusal.detached()
             owners += [number] * (len(rows) - len(owners))
-        blocks = with_likely_times(blocks_of(rows), self._node.precision)
+        blocks = blocks_of(rows)
+        if not have_usual_times(blocks, self._node.precision):
+            dates = {time for statement in statements for time in statement.dates}
+            blocks = await TimeUnitCheck(self._node, self._session, self._update.new_context).checked(blocks, dates)
         blocks = with_exact_texts(blocks, self._rules)
         # The rows may wait long for a group that has no leader. Other statements must not wait with them.
         if ticket := self._node.context.admission.ticket:

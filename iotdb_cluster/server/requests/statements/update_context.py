@@ -1,12 +1,13 @@
 """The state that is shared while one statement that changes data, schema or accounts is executed."""
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
 import structlog
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.doubts import warn_or_refuse
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
@@ -28,6 +29,8 @@ class UpdateContext:
     session: Session
     finder: CatalogReader
     deadline: Deadline
+    new_context: Callable[[], QueryContext]
+    """Creates the context of a strong read."""
     warnings: list[str] = field(default_factory=list)
     """What the user should know about a statement that has succeeded."""
     affected: list[str] = field(default_factory=list)
@@ -44,10 +47,15 @@ class UpdateContext:
             log.warning("statement_warning", warning=text, user=self.session.user)
 
     def doubt(self, text: str) -> None:
-        """Add a warning that the statement is probably a mistake, or refuse it if the session is guarded.
+        """Refuse a statement that would probably delete or misplace data by mistake. An empty text does nothing.
 
-        Call this before the statement changes anything. An empty text does nothing.
+        Clients of IoTDB 0.10 and programs that copy data only get a warning. Call this before anything has changed.
         """
+        for warning in warn_or_refuse([text] if text else [], is_guarded=self.session.kind.refuses_slips):
+            self.warn(warning)
+
+    def doubt_effect(self, text: str) -> None:
+        """Treat a statement that would probably lack its meant effect, but harms no data, like a doubtful query."""
         for warning in warn_or_refuse([text] if text else [], is_guarded=self.session.is_guarded):
             self.warn(warning)
 

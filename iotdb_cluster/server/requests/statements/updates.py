@@ -83,7 +83,7 @@ class UpdateExecutor:
         """The statement as it was sent, for the audit log. It is empty for a request without SQL."""
         self._permissions = Permissions(node, session)
         self._update = UpdateContext(
-            node, writes.of(session), session, CatalogReader(node, context), node.context.write_deadline()
+            node, writes.of(session), session, CatalogReader(node, context), node.context.write_deadline(), new_context
         )
         self._databases = DatabaseStatements(self._update)
         """The executor of database statements.

@@ -64,7 +64,7 @@ class ValueDelete:
         """Delete the matching rows. After an error, some may be deleted, and the statement can be repeated."""
         points = self._statement.points
         deletes = DeleteStatements(self._update)
-        if not deletes.check_times(points):
+        if not await deletes.check_times(points):
             return
         self._targets, unmatched = await self._read(MatchingRows.targets)
         await deletes.check_unmatched(unmatched)

@@ -26,6 +26,7 @@ from iotdb_cluster.server.services.current.status import SqlDialectRefused, Stat
 from iotdb_cluster.server.services.current.values import first_reply, next_reply, nothing_found
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, Time
+from iotdb_cluster.sql.slips import slips_in
 from iotdb_cluster.sql.times import CalendarDuration
 from iotdb_cluster.sql.tree import Item, Query, TimeGroups
 from iotdb_cluster.types.dates.time_zones import normalised
@@ -263,7 +264,9 @@ class CurrentClientService(ClientCalls[structs.TSStatus]):
             return nothing_found(self._success, context.id, as_blocks=self._as_blocks)
         # SHOW QUERIES must not list matches that the user may not see.
         text = f"SELECT {', '.join([each.removeprefix(f'{ROOT}.') for each in patterns])}"
-        return await self._query(replace(query, items=tuple(items)), text, request, session)
+        return await self._query(
+            replace(query, items=tuple(items), slips=slips_in({}, query.where)), text, request, session
+        )
 
     async def _query(self, statement: sql.Statement, text: str, request: Any, session: Session) -> _Executed:
         query_id, answer, pages = await self._statements.query(

@@ -29,6 +29,7 @@ from iotdb_cluster.server.requests.account_checks import Freshness
 from iotdb_cluster.server.requests.audit import audited_statement
 from iotdb_cluster.server.requests.clients import Clients
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, Refused, RowBlocks, blocks_of_plans
+from iotdb_cluster.server.requests.ingest.time_units import are_usual, needs_check
 from iotdb_cluster.server.requests.jobs import record_report
 from iotdb_cluster.server.requests.permissions import (
     CREATE_TIMESERIES,
@@ -49,13 +50,14 @@ from iotdb_cluster.server.services.v2020.row_batches import RowBatch, answer_to_
 from iotdb_cluster.server.services.v2020.tablets import write_tablet
 from iotdb_cluster.server.services.v2020.values import block_of_client, first_reply, next_reply, tablet_plan
 from iotdb_cluster.sql import statements as sql
-from iotdb_cluster.storage.columns.tablets import Tablet
+from iotdb_cluster.storage.columns.tablets import Tablet, block_of_tablet
 from iotdb_cluster.storage.columns.values import may_not_fit
 from iotdb_cluster.types import paths
+from iotdb_cluster.types.client_kinds import CHECKS_TIME_UNITS
 from iotdb_cluster.types.dates.time_zones import normalised
 from iotdb_cluster.types.devices import STRONG_READS
 from iotdb_cluster.types.dialect import NODE_FORMAT, ClientProtocol
-from iotdb_cluster.types.formats import NEWEST_FORMAT
+from iotdb_cluster.types.formats import FORMAT_14, NEWEST_FORMAT
 from iotdb_cluster.types.messages.wording import warning_text
 from iotdb_cluster.types.plans import PlanKind
 from iotdb_cluster.types.precision import Precision
@@ -103,6 +105,8 @@ class ClientService(ClientCalls[structs.TSStatus]):
         answered = {} if precision is Precision.MS else {"timestamp_precision": precision.value}
         if NODE_FORMAT in configuration:
             answered[NODE_FORMAT] = str(NEWEST_FORMAT)
+            if self._node.cluster.state.format >= FORMAT_14:
+                answered[CHECKS_TIME_UNITS] = ""
         return structs.TSOpenSessionResp(
             status=status(message="Login successfully"),
             serverProtocolVersion=PROTOCOL_V1,
@@ -258,6 +262,8 @@ class ClientService(ClientCalls[structs.TSStatus]):
         device = await self._writable(session, request)
         prefers_double = not session.rules.inserts_texts
         plan = row_plan(device, request.timestamp, request.measurements, request.values, prefers_double=prefers_double)
+        if needs_check(request.timestamp, session, checked.precision):
+            await self._clients.time_unit_check(session).check_whole(blocks_of_plans([plan]))
         if session.rules.rounds_integers or not any(map(may_not_fit, request.values)):
             encoded = encode_plan(plan)
             await self._writes.of(session).execute(PlanKind.INSERT, device, encoded, self._deadline())
@@ -279,6 +285,9 @@ class ClientService(ClientCalls[structs.TSStatus]):
             Tablet(device, request.measurements, request.types, rows, request.timestamps, request.values)
         )
         paths.check_device(device)
+        if rows and session.kind.refuses_slips and not are_usual(plan.times, self._node.precision):
+            whole = PlacedBlock(block_of_tablet(plan), np.arange(rows))
+            await self._clients.time_unit_check(session).check_whole(RowBlocks(rows, [whole], []))
         codes = [int(StatusCode.SUCCESS_STATUS)] * rows
         try:
             if rows:

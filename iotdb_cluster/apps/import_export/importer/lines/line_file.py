@@ -59,7 +59,7 @@ class LineFile:
         if layout.time_format and layout.time_format not in PRECISIONS:
             raise ValueRefused(f"{layout.file}: is line protocol, so --time-format is one of s, ms, us, ns, {AUTO}")
 
-    def parse(self, precision: Precision, on_progress: Callable[[Progress], None]) -> None:
+    def parse(self, on_progress: Callable[[Progress], None]) -> None:
         pieces = Pieces(self._path, self.layout.file, self.size)
         write_cells(self._parsed, self._all_cells(pieces, on_progress))
         self.fates = pieces.fates
@@ -69,7 +69,7 @@ class LineFile:
         is_export = pieces.has_export_title or (names_database and self._has_nanoseconds)
         unit = self.layout.time_format or ("ns" if is_export else AUTO)
         self.layout.time_format = unit
-        self.times = LineTimes(unit, precision, self._fields, lambda: read_cells(self._parsed), is_sure=is_export)
+        self.times = LineTimes(unit, self._fields, lambda: read_cells(self._parsed), is_sure=is_export)
 
     def batches(self) -> Iterator[Cells]:
         """Yield the parsed values in batches, with times in nanoseconds."""

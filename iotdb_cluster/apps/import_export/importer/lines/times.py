@@ -10,8 +10,7 @@ from iotdb_cluster.apps.import_export.importer.lines.fields import LineFields
 from iotdb_cluster.apps.import_export.importer.lines.parsed import Cells
 from iotdb_cluster.apps.line_protocol.parser import PRECISIONS, guessed_units_ns
 from iotdb_cluster.apps.line_protocol.recordings import Lines, Recordings
-from iotdb_cluster.storage.columns.mistaken_units import mistaken_units
-from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.storage.columns.mistaken_units import recent_in_coarser_units
 
 AUTO = "auto"
 _NS_MAX = 2**63 - 1
@@ -23,9 +22,7 @@ class LineTimes:
     `read` yields all lines of the file, with their timestamps as they are written.
     """
 
-    def __init__(
-        self, unit: str, precision: Precision, fields: LineFields, read: Callable[[], Iterable[Cells]], *, is_sure: bool
-    ) -> None:
+    def __init__(self, unit: str, fields: LineFields, read: Callable[[], Iterable[Cells]], *, is_sure: bool) -> None:
         """Prepare to convert from `unit`.
 
         Unless the unit `is_sure`, lines are refused if their timestamps look like recent ones in a coarser unit, except
@@ -34,7 +31,6 @@ class LineTimes:
         self.guessed_units_ns: set[int] = set()
         """The smallest and the largest unit that was guessed in each batch so far, as lengths in nanoseconds."""
         self._unit = unit
-        self._precision = precision
         self._fields = fields.all
         self._is_sure = is_sure
         self._now_ns = time_ns()
@@ -58,7 +54,7 @@ class LineTimes:
         limit = _NS_MAX // unit_ns
         beyond = np.flatnonzero((cells.times > limit) | (cells.times < -limit)).tolist()
         faults = dict.fromkeys(beyond, f"lies outside the years 1677 to 2262 with --time-format {self._unit}")
-        mistaken = {} if self._is_sure else mistaken_units(cells.times, unit_ns, self._precision, self._now_ns)
+        mistaken = {} if self._is_sure else recent_in_coarser_units(cells.times, unit_ns, self._now_ns)
         for place, unit in mistaken.items():
             if not self._recordings.is_elapsed(self._fields[cells.fields[place]].head, unit):
                 faults[place] = f"is in January 1970 as a number of {self._unit}; pass --time-format {unit}"
