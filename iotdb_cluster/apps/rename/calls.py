@@ -7,6 +7,7 @@ from functools import partial
 from iotdb_cluster.apps.copying.calls import CALL_TIMEOUT_MS, ClusterCalls, state_of
 from iotdb_cluster.apps.copying.live_database import LiveDatabase
 from iotdb_cluster.apps.copying.watched_writes import send_step
+from iotdb_cluster.apps.rename.stages import paths_down_to
 from iotdb_cluster.client.calls.device_calls import DeviceCalls
 from iotdb_cluster.client.calls.sql_calls import SqlCalls
 from iotdb_cluster.client.result import Result
@@ -16,7 +17,7 @@ from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest, RenameResponse
 from iotdb_cluster.protocol.payloads.schemas import decode_schemas
 from iotdb_cluster.sql.names import path_text
-from iotdb_cluster.types.paths import WILDCARD, path_above, series_path
+from iotdb_cluster.types.paths import WILDCARD, path_above, series_path, stored_path
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.plans import ChangePropertiesPlan
 from iotdb_cluster.types.schema import TimeseriesSchema
@@ -24,6 +25,8 @@ from iotdb_cluster.types.schema import TimeseriesSchema
 _DEVICES_AT_ONCE = 200
 _CHANGES_AT_ONCE = 100
 _LISTED_AT_ONCE = 10_000
+_ROOTS_LISTED_ALONE = 8
+"""The most paths whose devices are listed one by one. For more, one request lists all devices near them."""
 
 Schemas = dict[str, TimeseriesSchema]
 """Series by their paths."""
@@ -69,7 +72,13 @@ class RenameCalls:
         """Return the series at and below some paths."""
         wanted = set(paths)
         found = {path: schema for path, schema in self.matching(paths).items() if path in wanted}
-        return found | self.series_of(device for path in paths for device in self.devices_below(path))
+        above = paths if len(paths) <= _ROOTS_LISTED_ALONE else [path_above(paths)]
+        devices = (device for path in above for device in self.devices_below(path))
+        return found | self.series_of(device for device in devices if not wanted.isdisjoint(paths_down_to(device)))
+
+    def children(self, path: str) -> list[str]:
+        """Return the paths on the level below a database or a path above databases."""
+        return list(map(stored_path, self._first_column(f"SHOW CHILD PATHS {path_text(path)}")))
 
     def in_creation_order(self, series: Sequence[str]) -> list[str]:
         """Sort series of one database as the 2020 dialect lists them. Those that no longer exist come last.
@@ -78,12 +87,15 @@ class RenameCalls:
         """
         if len(series) < 2:
             return list(series)
-        statement = f"SHOW TIMESERIES {path_text(path_above(series))}"
+        listed = self._first_column(f"SHOW TIMESERIES {path_text(path_above(series))}")
+        positions = {text: position for position, text in enumerate(listed)}
+        return sorted(series, key=lambda path: positions.get(path_text(path), len(positions)))
+
+    def _first_column(self, statement: str) -> list[str]:
         sql = SqlCalls(self._calls.logins, CALL_TIMEOUT_MS)
         ask = partial(sql.start, statement, _LISTED_AT_ONCE, is_query=True, repeatable=True)
         with Result(statement, _LISTED_AT_ONCE, ask) as listing:
-            positions = {text: position for position, text in enumerate(listing.read().columns[0].to_list())}
-        return sorted(series, key=lambda path: positions.get(path_text(path), len(positions)))
+            return list(map(str, listing.read().columns[0].to_list()))
 
     def change_properties(self, changes: Sequence[ChangePropertiesPlan]) -> None:
         for low in range(0, len(changes), _CHANGES_AT_ONCE):

@@ -99,6 +99,16 @@ class RenamePlan:
         """Return the database that has a path, or that the rename creates for it."""
         return self.state.database_of(path) or next(each for each in self.new_databases if is_prefix(each, path))
 
+    @property
+    def new_roots(self) -> dict[str, list[str]]:
+        """The paths at and below which the raw series arrive, by their database."""
+        databases = {self.database_of(new) for stage in self.stages if not stage.query for _, new in stage.device_pairs}
+        return {database: [max(database, self.new, key=len)] for database in sorted(databases)}
+
+    def is_old(self, path: str) -> bool:
+        """Tell whether a database, a device or the path of a TTL rule is renamed as a whole."""
+        return is_prefix(self.old, path)
+
     def _renamed(self, path: str) -> str:
         return self.new + path[len(self.old) :]
 

@@ -22,7 +22,7 @@ from iotdb_cluster.apps.rename.copying import Comparison, PointCopier
 from iotdb_cluster.apps.rename.plan import RenamePlan
 from iotdb_cluster.apps.rename.query_waits import QueryWaits
 from iotdb_cluster.apps.rename.retention import record_missing_points, ttl_text
-from iotdb_cluster.apps.rename.stages import PENDING_ALIAS, SeriesPair, Stage
+from iotdb_cluster.apps.rename.stages import PENDING_ALIAS, SeriesPair, Stage, paths_down_to
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest
 from iotdb_cluster.sql.names import current_path_text, path_text
@@ -210,7 +210,7 @@ class Renaming:
         with ExitStack() as watches:
             tokens = {path: watches.enter_context(calls.watching_exclusively(path, own)) for path, own in roots.items()}
             if not stage.query:
-                self._stop_opposite_rename(stage)
+                self._stop_opposite_rename()
             planned = {pair.old_path: pair.old for pair in stage.pairs}
             present = calls.series_below(*stage.roots)
             if changed := [path for path, schema in present.items() if schema != planned.get(path)]:
@@ -222,10 +222,10 @@ class Renaming:
             for database, token in tokens.items():
                 calls.step(RenameRequest(RenameAction.DELETE, database, roots[database], token))
 
-    def _stop_opposite_rename(self, stage: Stage) -> None:
+    def _stop_opposite_rename(self) -> None:
         """End the watches on the new path. Otherwise a rename from there to the old path could delete it meanwhile."""
-        for database in sorted({self.plan.database_of(device) for _, device in stage.device_pairs}):
-            with self._calls.watching_exclusively(database, [max(database, self.plan.new, key=len)]):
+        for database, roots in self.plan.new_roots.items():
+            with self._calls.watching_exclusively(database, roots):
                 pass
 
     def _still_written(self, cause: str) -> StillWritten:
@@ -255,9 +255,9 @@ class Renaming:
                 self._calls.step(RenameRequest(RenameAction.DROP, database))
             except WrittenMeanwhile as refusal:
                 raise self._still_written(str(refusal)) from refusal
-        state = self._calls.state()
+        state, gone = self._calls.state(), set(deleted)
         for rule, _ in state.ttls.entries:
-            if rule not in state.databases and any(is_prefix(path, rule) for path in (plan.old, *deleted)):
+            if rule not in state.databases and (plan.is_old(rule) or not gone.isdisjoint(paths_down_to(rule))):
                 self._calls.execute(f"UNSET TTL TO {path_text(rule)}")
 
 
