@@ -227,6 +227,19 @@ def test_empty_cells_of_a_tablet_are_no_points(current, new_name, rows):
     assert expected == current.rows(f"SELECT i, t FROM {device}")
 
 
+@pytest.mark.parametrize("spare", [b"", b"\x00", b"\xff"], ids=["Node.js", "Python", "Java"])
+@pytest.mark.parametrize("bitmaps", [(b"\x02", b"\x00"), (b"\x01", b"\x01"), (None, b"\x80"), (b"\x01", None)])
+def test_the_bitmaps_of_eight_rows_may_lack_the_spare_byte(current, new_name, bitmaps, spare):
+    device = f"{new_name()}.d"
+    flagged = b"".join(b"\x00" if bitmap is None else b"\x01" + bitmap + spare for bitmap in (*bitmaps, None))
+    values = struct.pack(">8i", *range(8)) * 3 + flagged
+    assert 200 == code(current.insert_tablet(device, ["a", "b", "c"], [INT32] * 3, range(8), values))
+    expected = [
+        [row, *(None if bitmap and bitmap[0] >> row & 1 else row for bitmap in bitmaps), row] for row in range(8)
+    ]
+    assert expected == current.rows(f"SELECT a, b, c FROM {device}")
+
+
 def test_texts_become_values_of_their_series_and_numbers_double_series(current, new_name):
     device = f"{new_name()}.d"
     current.insert(device, 1, i=(INT32, 1))

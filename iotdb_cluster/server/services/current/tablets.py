@@ -1,6 +1,7 @@
 """Converts tablets of current clients to blocks. A tablet has rows of one device, with their values by column."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 
 import numpy as np
 
@@ -83,12 +84,21 @@ def _read(tablet: Tablet, *, is_aligned: bool) -> Block:
 
 
 def _present(measurements: Sequence[str], rows: int, data: bytes) -> list[bytes | None]:
-    """Convert a tablet's bitmaps of empty cells to a `BlockColumn.present` for each column.
+    """Convert a tablet's bitmaps of empty cells to a `BlockColumn.present` for each column. Surplus bits are ignored.
 
-    Surplus bits are ignored.
+    If the rows fill whole bytes, most clients add a spare byte to each bitmap, but Apache's client for Node.js does
+    not. The shorter form is tried first, because the longer one never passes for it: a spare byte is 0x00, which
+    would be the flag of one column too many, or 0xff, which is no flag.
     """
+    if rows % 8 == 0:
+        with suppress(MalformedInput):
+            return _masks(measurements, rows, data, width=rows // 8)
+    return _masks(measurements, rows, data, width=rows // 8 + 1)
+
+
+def _masks(measurements: Sequence[str], rows: int, data: bytes, *, width: int) -> list[bytes | None]:
+    """Read a flag for each column, and a bitmap of `width` bytes behind each flag that is set."""
     masks: list[bytes | None] = []
-    width = rows // 8 + 1
     at = 0
     for measurement in measurements:
         has_empty_cells = data[at : at + 1]
