@@ -26,6 +26,7 @@ import structlog
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.errors import AddressMissing, ClusterError, Corruption, StartRefused
 from iotdb_cluster.protocol.network.local_node import known_members
+from iotdb_cluster.protocol.wire.declarations import load_thrift_files
 from iotdb_cluster.server.node.configuration.config import PID_FILE, check_address, load, sql_port_notice
 from iotdb_cluster.server.node.configuration.memory_defaults import lowered_defaults
 from iotdb_cluster.server.node.host.logging import set_up_logging
@@ -145,6 +146,7 @@ def start(conf: Path, options: StartOptions, *, show_address: bool, seed_nodes: 
     faulthandler.enable(c_stack=False)
     set_up_logging(configuration.settings)
     with lasting_objects():
+        load_thrift_files()
         from iotdb_cluster.server.node.children.gateway import GatewaySupervisor
         from iotdb_cluster.server.node.process import run_node
     take_over_full_collections()

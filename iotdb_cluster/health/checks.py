@@ -8,7 +8,7 @@ To add one:
 2. Write a function from a `HealthSurvey` to its findings, in the module of its subject, and enter it in `CHECKS`.
 3. Add its row to the faults or the warnings in docs/problems.md.
 
-`status`, the console, the metrics and the alerts then show it.
+`status`, `clusterStatus`, SHOW PROBLEMS, the console, the metrics and the alerts then show it.
 """
 
 from collections.abc import Callable, Iterable

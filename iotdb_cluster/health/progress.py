@@ -15,6 +15,8 @@ from iotdb_cluster.types.identity import LogIndex, NodeId
 
 PATIENCE_S = 5.0
 """The time that a group or a voter has to reach its goal. It is extended if elections may take longer."""
+SURVEY_PAUSE_S = 0.25
+"""The time between two surveys while a watch has doubts."""
 ELECTIONS = 3
 """The number of election timeouts that a group may need to elect a leader, because votes may split."""
 

@@ -5,12 +5,15 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import cached_property
 
+from iotdb_cluster.errors import LookUpFailed, NotAuthenticated, RemoteError, RequestError, StatusCode, TlsFailed
 from iotdb_cluster.types.formats import FORMAT_2, MINIMUM_FORMAT
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Term, address_text
 from iotdb_cluster.types.membership import majority_of
 from iotdb_cluster.types.status.report import GroupReport, Report
 
 ASKED_AT_ONCE = 32
+ANSWER_TIMEOUT_MS = 2_000
+"""How long a node may take for its report, and a majority for its confirmation."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -294,3 +297,12 @@ def take_survey(
         with ThreadPoolExecutor(max_workers=ASKED_AT_ONCE) as pool:
             survey = HealthSurvey([*survey.answers, *filter(None, pool.map(ask, new))])
     return survey
+
+
+def refusal_text(error: RequestError, address: tuple[str, int]) -> str | None:
+    """Explain a failed call to a meta port if the cause is TLS, DNS or a denied permission, or else return None."""
+    if isinstance(error, TlsFailed | LookUpFailed | NotAuthenticated):
+        return error.message
+    if isinstance(error, RemoteError) and error.code == StatusCode.NO_PERMISSION_ERROR:
+        return f"{address_text(address)}: {error.message}"
+    return None

@@ -152,9 +152,9 @@ def _additions(zones: Sequence[str], replica_num: int) -> str:
 def _moves(addresses: Sequence[str]) -> str:
     how = "stop the node, and run 'iotdb-cluster rejoin' on its machine"
     if len(addresses) == 1:
-        return f"give {addresses[0]} a better place on the ring: {how}"
+        return f"give {addresses[0]} a better place among the zones: {how}"
     return (
-        f"give {_joined(addresses, 'and')} better places on the ring. Begin with the first: {how}. "
+        f"give {_joined(addresses, 'and')} better places among the zones. Begin with the first: {how}. "
         "Then 'iotdb-cluster status' names the next one"
     )
 

@@ -92,6 +92,8 @@ class Feature(Enum):
     RUN_CHANGES = FORMAT_13, "records of the points that were lost or restored during a run of a continuous query"
     PARTIAL_REFILLS = FORMAT_13, "losses of continuous queries that a merge withdraws only in part"
 
+    NEWCOMERS = FORMAT_14, "the record of the nodes that still receive their share of the data"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

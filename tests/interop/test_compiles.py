@@ -11,8 +11,8 @@ from tests.nodes.rig import one_node
 
 pytestmark = pytest.mark.process
 
-FILES = ["rpc.thrift", "cluster.thrift", "extension.thrift"]
-"""Each may include only those before it, so that the mirrored files work without our extension."""
+FILES = ["rpc.thrift", "cluster.thrift", "admin.thrift", "extension.thrift"]
+"""Each may include only those before it, so that the mirrored files work without ours."""
 
 DOCUMENTATION_GENERATORS = {"html", "markdown"}
 """They write an index, and that of the last file lists all three."""
@@ -41,13 +41,14 @@ def test_each_file_compiles_without_a_warning(language, tmp_path):
         assert (0, "") == (done.returncode, done.stderr + done.stdout), name
 
 
-def test_no_generator_overwrites_what_it_wrote_for_another_file(tmp_path):
+@pytest.mark.parametrize("top", ["admin.thrift", "extension.thrift"])
+def test_no_generator_overwrites_what_it_wrote_for_an_included_file(tmp_path, top):
     generators = code_generators()
     assert {"perl", "php", "rb"} < generators
     overwritten = []
     for generator in sorted(generators):
         written = {}
-        for name in FILES:
+        for name in ("rpc.thrift", "cluster.thrift", top):
             for path, content in generate(generator, name, tmp_path).items():
                 if written.setdefault(path, content) != content:
                     overwritten.append((generator, path))

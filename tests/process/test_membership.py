@@ -49,7 +49,7 @@ def test_a_node_joins_and_the_meta_leader_leaves_while_clients_write_and_read(cl
     done = run_command("remove", address(leader), "--meta", address(cluster.nodes[0]))
     assert 0 == done.returncode, done.stdout + done.stderr
     assert "removed" == done.stdout.splitlines()[-1]
-    assert f"it owns {list(after.values()).count(gone)} slots" in done.stdout
+    assert ("leaving: " in done.stdout, "slot" in done.stdout) == (True, False)
     assert 0 == leader.process.wait(120)
     assert "the cluster has removed this node, and other nodes have its data" in last_line(leader)
     wait_for(lambda: has_settled(cluster, size), "the others are settled")

@@ -118,7 +118,7 @@ def test_a_successor_that_dies_is_noticed_and_can_be_removed_or_started_again(ma
     replaced = spare.identifier
     with old.begin("replace", str(replaced)) as command:
         for line in command.stdout:
-            if "is on the ring" in line:
+            if "has its place in the cluster" in line:
                 old.kill()
                 break
         assert "the node has exited" in command.communicate(timeout=10)[0]

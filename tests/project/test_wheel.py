@@ -26,7 +26,7 @@ def bare_python(wheel, tmp_path_factory):
 
 def test_the_idl_travels_in_the_wheel(wheel):
     names = zipfile.ZipFile(wheel).namelist()
-    for name in ("cluster.thrift", "rpc.thrift", "extension.thrift"):
+    for name in ("cluster.thrift", "rpc.thrift", "extension.thrift", "admin.thrift", "client.thrift"):
         assert f"iotdb_cluster/idl/{name}" in names
     assert not [name for name in names if name.startswith(("tests/", "bench/", "data/"))]
 

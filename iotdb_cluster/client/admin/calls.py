@@ -9,19 +9,17 @@ from iotdb_cluster.client.connections.cluster_secrets import remember_members, s
 from iotdb_cluster.client.connections.failover import Address, Failover
 from iotdb_cluster.errors import (
     ClusterError,
-    LookUpFailed,
     NotAuthenticated,
     OutcomeUnknown,
     RemoteError,
     RequestError,
-    StatusCode,
-    TlsFailed,
 )
+from iotdb_cluster.health.survey import refusal_text
 from iotdb_cluster.protocol.rpc.caller import ThriftClient
 from iotdb_cluster.protocol.rpc.handshake import Greeting
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.protocol.wire.codec import ApplicationError
-from iotdb_cluster.types.identity import LogIndex, NodeId, address_text
+from iotdb_cluster.types.identity import LogIndex, NodeId
 from iotdb_cluster.types.status.report import Report
 
 META_SERVICE = "MetaExtension"
@@ -172,9 +170,8 @@ def refusal_at(address: Address, *, timeout_ms: int = 1_000) -> str | None:
     """
     try:
         MetaClient(address, timeout_ms=timeout_ms).close()
-    except (TlsFailed, LookUpFailed) as error:
-        return error.message
+    except NotAuthenticated:
+        return None
     except RequestError as error:
-        if isinstance(error, RemoteError) and error.code == StatusCode.NO_PERMISSION_ERROR:
-            return f"{address_text(address)}: {error.message}"
+        return refusal_text(error, address)
     return None

@@ -11,17 +11,14 @@ from iotdb_cluster.errors import CommandRefused, NotAuthenticated, RequestError
 from iotdb_cluster.health.checks import find_problems
 from iotdb_cluster.health.copy_texts import missing_bytes
 from iotdb_cluster.health.problem import Problem
-from iotdb_cluster.health.progress import ProgressWatch
-from iotdb_cluster.health.survey import GroupSurvey, HealthSurvey, take_survey
+from iotdb_cluster.health.progress import SURVEY_PAUSE_S, ProgressWatch
+from iotdb_cluster.health.survey import ANSWER_TIMEOUT_MS, GroupSurvey, HealthSurvey, take_survey
 from iotdb_cluster.health.zone_checks import survives_zone_loss, verdict
 from iotdb_cluster.health.zone_verdict import zones_in
-from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Term, address_text
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.status.report import ComparisonReport, DatabaseReport, MoveReport, Report, group_name
 
-ANSWER_TIMEOUT_MS = 2_000
-SURVEY_PAUSE_S = 0.25
 RECENT_REFUSAL_S = 3_600
 """How long `status` mentions a refused write.
 
@@ -476,19 +473,3 @@ def _node_status(node: Node, survey: HealthSurvey) -> NodeStatus:
 def _group_status(group: GroupSurvey) -> GroupStatus:
     members = (MemberStatus(node, view.role, view.last_applied, view.last_index) for node, view in group.views.items())
     return GroupStatus(group_name(group.header), group.header, group.leader, group.term, group.commit, tuple(members))
-
-
-def describe_moves(moves: Sequence[MoveReport]) -> str:
-    """Describe the progress of moves: copied size, rate, and what is left. Empty if nothing is copied."""
-    copying = [move for move in moves if move.total_bytes is not None and move.state in ("copying", "fenced")]
-    total = sum(move.total_bytes or 0 for move in copying)
-    copied = sum(move.copied_bytes for move in copying)
-    if not total:
-        return ""
-    if copied >= total:
-        return f"{total / MIB:.1f} MB copied in {counted(len(copying), 'move')}"
-    rate = sum(move.bytes_per_second for move in copying)
-    return (
-        f"{copied / MIB:.1f} of {total / MIB:.1f} MB copied at {rate / MIB:.1f} MB/s, "
-        f"{(total - copied) / MIB:.1f} MB left in {counted(len(copying), 'move')}"
-    )

@@ -67,6 +67,7 @@ PIPE_NOTES_SECTION = "pipe notes"
 LOST_FILES_SECTION = "lost files"
 NAMED_DELETES_SECTION = "named deletes"
 TIME_BASE_SECTION = "time base"
+NEWCOMERS_SECTION = "newcomers"
 
 _POSITION = struct.Struct(">qq")
 
@@ -124,6 +125,7 @@ def encode_state(state: MetaState) -> bytes:
         ZONES_SECTION: _encode_zones(state),
         SUCCESSIONS_SECTION: bool(replacements.successions) and each(replacements.successions, encode_record),
         REPLACEMENTS_SECTION: bool(replacements.unconfirmed) and each(replacements.unconfirmed, encode_record),
+        NEWCOMERS_SECTION: bool(state.newcomers) and each(sorted(state.newcomers), i32),
         HISTORY_ORDER_SECTION: state.orders_earlier_history and encode_record(HistoryOrder(is_wanted=True)),
         UNKNOWN_DATABASES_SECTION: state.unknown_databases != UnknownDatabases() and state.unknown_databases.encode(),
         MOVED_BUCKETS_SECTION: bool(state.moved_buckets) and encode_slots(state.moved_buckets),
@@ -234,6 +236,9 @@ def _with_section(state: MetaState, name: str, data: bytes) -> MetaState:
         return replace(state, unknown_databases=read_all(UnknownDatabases.read, name, data))
     if name == MOVED_BUCKETS_SECTION:
         return replace(state, moved_buckets=frozenset(read_all(read_slots, name, data)))
+    if name == NEWCOMERS_SECTION:
+        newcomers = read_all(lambda reader: reader.each(reader.i32, 4), name, data)
+        return replace(state, newcomers=frozenset(map(NodeId, newcomers)))
     if name == FORMAT_SECTION:
         number = read_all(PayloadReader.i32, name, data)
         if not FORMAT_2 < number <= NEWEST_FORMAT:

@@ -91,6 +91,7 @@ from iotdb_cluster.protocol.payloads.reader import blob
 from iotdb_cluster.topology.hashing import SLOT_COUNT, SlotMap
 from iotdb_cluster.topology.moves import MoveBook
 from iotdb_cluster.topology.placement import Placement
+from iotdb_cluster.topology.rebalancing import slots_to_move
 from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.buckets import AUTO_GROUPS, BucketSplit
@@ -156,6 +157,11 @@ class MetaState:
     pipes: Pipes = field(default_factory=Pipes)
     zones: Zones = field(default_factory=Zones)
     replacements: Replacements = field(default_factory=Replacements)
+    newcomers: frozenset[NodeId] = frozenset()
+    """The nodes that have got their place on the ring since data last stopped moving. They still receive their share.
+
+    The roster alone cannot tell them from old nodes, which also receive data after a removal or for more replicas.
+    """
     orders_earlier_history: bool = False
     """True after ORDER HISTORY. The nodes then also sort the files from before format 10 by series."""
     time_base: TimeBase | None = None
@@ -350,7 +356,28 @@ class MetaState:
         if state.roster is not None and state.roster is not self.roster:
             replacements = state.replacements.limited_to(state.roster.identifiers, state.roster.leaving)
             state = replace(state, zones=state.zones.limited_to(state.roster), replacements=replacements)
+        if state.newcomers or state.roster is not self.roster:
+            state = replace(state, newcomers=state._newcomers_since(self))
         return replace(state, applied=entry.index), outcome
+
+    def _newcomers_since(self, before: MetaState) -> frozenset[NodeId]:
+        roster = self.roster
+        if roster is None or before.roster is None or not supports(self.format, Feature.NEWCOMERS):
+            return frozenset()
+        on_ring = roster.table.identifiers
+        newcomers = (self.newcomers & on_ring) | (on_ring - before.roster.table.identifiers)
+        if not newcomers or roster.change_under_way or self.moves.records or self.placement.due:
+            return newcomers
+        has_to_move = slots_to_move(roster.table, roster.staying, self.moves, self.placement.wanted)
+        return newcomers if has_to_move else frozenset()
+
+    @property
+    def joining(self) -> frozenset[NodeId]:
+        """The nodes that were added, and still lack their vote or a part of their data."""
+        roster = self.roster
+        if roster is None:
+            return frozenset()
+        return (self.newcomers | (roster.identifiers - roster.membership.voters)) - roster.leaving
 
     def _after(self, change: MetaChange, index: LogIndex) -> MetaState:
         if isinstance(change, NewMembership):

@@ -1,11 +1,24 @@
-"""Reads an IDL file with thriftpy2, and returns what it declares as plain tuples, numbers and texts.
+"""Reads the Thrift files with thriftpy2, and returns what they declare as plain tuples, numbers and strings.
 
-Only this module knows how thriftpy2 describes structs and services. Because the result is plain data, `stubs` can write
-it into `generated_declarations.py`, from which nodes and clients read it without waiting for the parser.
+Only this module knows how thriftpy2 describes structs and services. A node loads the files when it starts. Commands and
+clients must start quickly, so they use a copy of the result, which `stubs` writes into `generated_declarations*.py`.
 """
 
+from importlib import import_module
 from pathlib import Path
 from typing import Any, NamedTuple
+
+from iotdb_cluster.errors import StartRefused
+
+INTERFACE_2020 = "generated_declarations"
+CURRENT_INTERFACE = "generated_declarations_v3"
+"""The names of the two interfaces, which are those of the modules with their copies.
+
+The first is that of IoTDB 0.10 with our additions, and the second that of IoTDB's current clients.
+"""
+
+_FILES = ("rpc", "cluster", "admin", "extension", "client")
+"""The Thrift files. Each follows those that it includes."""
 
 DeclaredType = int | str | tuple[Any, ...]
 """The number of a simple type, or the name of a struct, or a tuple that begins with `binary`, `list`, `map` or `enum`.
@@ -27,11 +40,62 @@ class Declarations(NamedTuple):
     """The methods of each service, each with its arguments and its result."""
 
 
-def parse_declarations(file: Path) -> Declarations:
-    """Parse an IDL file. That takes a tenth of a second for the file itself, and for each file that it includes."""
-    import thriftpy2
+_loaded: dict[str, Declarations] = {}
+"""The interfaces that `load_thrift_files` has read in this process."""
 
-    top = thriftpy2.load(str(file))
+
+def thrift_directory() -> Path:
+    """Return the directory of the Thrift files: in the installed package, or at the top of a checkout."""
+    package = Path(__file__).resolve().parents[2]
+    inside = package / "idl"
+    return inside if inside.is_dir() else package.parent / "thrift"
+
+
+def load_thrift_files() -> None:
+    """Let this process use the Thrift files themselves instead of their copies. Raises `StartRefused`.
+
+    Call this before anything imports `idl`, which creates the classes of the structs.
+    """
+    from thriftpy2.parser.exc import ThriftParserError
+
+    try:
+        _loaded.update(parse_interfaces())
+    except (OSError, UnicodeError, ThriftParserError) as error:
+        raise StartRefused(
+            f"the Thrift files in {thrift_directory()} cannot be read: {error}. Install iotdb-cluster again"
+        ) from error
+
+
+def declarations_of(interface: str) -> Declarations:
+    """Return the declarations of an interface: from the Thrift files if they are loaded, or else from their copy."""
+    if _loaded:
+        return _loaded[interface]
+    copy = import_module(f"{__package__}.{interface}")
+    return Declarations(copy.STRUCTS, copy.SERVICES)
+
+
+def parse_interfaces() -> dict[str, Declarations]:
+    """Parse all Thrift files, and return the declarations of both interfaces.
+
+    The meta port serves `AdminService` and `MetaExtension` as one service. Where both declare a name, the extension
+    counts, because `admin.thrift` leaves out the fields of the handshake that only nodes need.
+    """
+    from thriftpy2.parser import parser as grammar
+
+    # Left to itself, thriftpy2 builds a parser for each file, which nearly doubles the time.
+    parser = grammar.yacc.yacc(module=grammar, debug=False, write_tables=False)
+    files = {
+        name: declarations_in(grammar.parse(f"{thrift_directory() / name}.thrift", f"{name}_thrift", parser=parser))
+        for name in _FILES
+    }
+    admin, extension = files["admin"], files["extension"]
+    meta_port = admin.services["AdminService"] | extension.services["MetaExtension"]
+    merged = Declarations(admin.structs | extension.structs, extension.services | {"MetaExtension": meta_port})
+    return {INTERFACE_2020: merged, CURRENT_INTERFACE: files["client"]}
+
+
+def declarations_in(top: Any) -> Declarations:
+    """Return the declarations in a module that thriftpy2 has loaded, and in those that it includes."""
     declared = Declarations({}, {})
     for module in (*top.__thrift_meta__.get("includes", ()), top):
         for struct in module.__thrift_meta__.get("structs", ()):

@@ -1,7 +1,7 @@
 # Made from thrift/*.thrift by `python -m iotdb_cluster.protocol.wire.stubs`.
 # ruff: noqa: E501
 # fmt: off
-"""The declarations of `extension.thrift` and its includes, in the form that `declarations.py` describes."""
+"""The declarations of `extension.thrift`, `admin.thrift` and their includes, in the form that `declarations.py` describes."""
 
 from typing import Any
 
@@ -48,10 +48,13 @@ STRUCTS: dict[str, Any] = {
     'TSDeleteDataReq': ((1, 'sessionId', 10, True, None), (2, 'paths', ('list', 11), True, None), (3, 'timestamp', 10, True, None)),
     'TSCreateTimeseriesReq': ((1, 'sessionId', 10, True, None), (2, 'path', 11, True, None), (3, 'dataType', 8, True, None), (4, 'encoding', 8, True, None), (5, 'compressor', 8, True, None)),
     'ServerProperties': ((1, 'version', 11, True, None), (2, 'supportedTimeAggregationOperations', ('list', 11), True, None), (3, 'timestampPrecision', 11, True, None)),
-    'StartId': ((1, 'count', 10, True, None), (2, 'random', 10, True, None)),
-    'Introduction': ((1, 'cluster_id', ('binary',), False, None), (2, 'node', 'Node', True, None), (3, 'start', 'StartId', True, None), (4, 'recent_starts', ('list', 'StartId'), True, None), (5, 'seed_list', 11, True, None), (6, 'format_version', 8, True, None), (7, 'replica_num', 8, True, None), (8, 'slot_count', 8, True, None), (9, 'hash_seed', 8, True, None), (10, 'cluster_name', 11, True, None), (11, 'blind', 2, True, None), (12, 'refusal', 11, False, None), (13, 'members', ('list', 'Node'), False, None), (14, 'removed_at', 10, False, None), (15, 'old_copy', 2, False, None), (16, 'client_port', 8, False, None), (17, 'timestamp_precision', 11, False, None), (18, 'time_ms', 10, False, None), (19, 'newest_format', 8, False, None), (20, 'release', 11, False, None), (21, 'zone', 11, False, None), (22, 'replaces', 8, False, None), (23, 'removes_replaced', 2, False, None), (30, 'is_disk_low', 2, False, None)),
     'HelloRequest': ((1, 'nonce', ('binary',), True, None), (2, 'introduction', 'Introduction', False, None)),
     'HelloAnswer': ((1, 'nonce', ('binary',), True, None), (2, 'proof', ('binary',), True, None), (3, 'introduction', 'Introduction', True, None), (4, 'ownerProof', ('binary',), False, None)),
+    'NodeStatus': ((1, 'node', 'Node', True, None), (2, 'clientPort', 8, False, None), (3, 'release', 11, False, None), (4, 'state', ('enum', 0, 1, 2, 3), True, None), (5, 'bytesToMove', 10, True, None)),
+    'Problem': ((1, 'name', 11, True, None), (2, 'severity', ('enum', 0, 1), True, None), (3, 'subject', 11, True, None), (4, 'advice', 11, True, None)),
+    'ClusterStatus': ((1, 'nodes', ('list', 'NodeStatus'), True, None), (2, 'hasQuorum', 2, True, None), (3, 'changesComplete', 2, True, None), (4, 'problems', ('list', 'Problem'), True, None)),
+    'StartId': ((1, 'count', 10, True, None), (2, 'random', 10, True, None)),
+    'Introduction': ((1, 'cluster_id', ('binary',), False, None), (2, 'node', 'Node', True, None), (3, 'start', 'StartId', True, None), (4, 'recent_starts', ('list', 'StartId'), True, None), (5, 'seed_list', 11, True, None), (6, 'format_version', 8, True, None), (7, 'replica_num', 8, True, None), (8, 'slot_count', 8, True, None), (9, 'hash_seed', 8, True, None), (10, 'cluster_name', 11, True, None), (11, 'blind', 2, True, None), (12, 'refusal', 11, False, None), (13, 'members', ('list', 'Node'), False, None), (14, 'removed_at', 10, False, None), (15, 'old_copy', 2, False, None), (16, 'client_port', 8, False, None), (17, 'timestamp_precision', 11, False, None), (18, 'time_ms', 10, False, None), (19, 'newest_format', 8, False, None), (20, 'release', 11, False, None), (21, 'zone', 11, False, None), (22, 'replaces', 8, False, None), (23, 'removes_replaced', 2, False, None), (30, 'is_disk_low', 2, False, None)),
     'IdentifierRange': ((1, 'first', 8, True, None), (2, 'last', 8, True, None)),
     'ProposeRequest': ((1, 'header', 'Node', False, None), (2, 'plans', ('list', ('binary',)), True, None), (3, 'deadline_ms', 10, True, None)),
     'RefusedRows': ((1, 'plan', 8, True, None), (2, 'status', 'TSStatus', True, None), (3, 'rows', ('binary',), True, None), (4, 'error_kind', 8, False, None), (5, 'series_above', 11, False, None)),
@@ -171,18 +174,7 @@ SERVICES: dict[str, Any] = {
     'MetaExtension': {
         'hello': (((1, 'request', 'HelloRequest', False, None),), ((0, 'success', 'HelloAnswer', False, None),)),
         'prove': (((1, 'proof', ('binary',), False, None),), ()),
-        'vote': (((1, 'request', 'ElectionRequest', False, None), (2, 'preVote', 2, False, None), (3, 'handover', 2, False, None)), ((0, 'success', 10, False, None),)),
-        'timeoutNow': (((1, 'term', 10, False, None), (2, 'leader', 'Node', False, None), (3, 'header', 'Node', False, None), (4, 'condition', 'HandOverCondition', False, None)), ((0, 'success', 10, False, None),)),
-        'checkLog': (((1, 'request', 'CheckLogRequest', False, None),), ((0, 'success', 'HeartBeatResponse', False, None),)),
-        'propose': (((1, 'request', 'ProposeRequest', False, None),), ((0, 'success', 'ProposeAnswer', False, None),)),
-        'readIndex': (((1, 'header', 'Node', False, None), (2, 'deadline_ms', 10, False, None)), ((0, 'success', 'ReadIndexAnswer', False, None),)),
-        'exile': (((1, 'identifier', 8, False, None),), ()),
-        'probe': (((1, 'own', 'Links', False, None),), ((0, 'success', 'Links', False, None),)),
-        'report': ((), ((0, 'success', 'NodeReport', False, None),)),
-        'findPlace': (((1, 'introduction', 'Introduction', False, None),), ((0, 'success', 'IdentifierRange', False, None),)),
-        'setReplicas': (((1, 'count', 8, False, None),), ()),
-        'resetPassword': (((1, 'password', 11, False, None),), ((0, 'success', 11, False, None),)),
-        'rejoin': ((), ()),
+        'clusterStatus': ((), ((0, 'success', 'ClusterStatus', False, None),)),
         'addNode': (((1, 'node', 'Node', False, None),), ((0, 'success', 'AddNodeResponse', False, None),)),
         'removeNode': (((1, 'node', 'Node', False, None),), ((0, 'success', 10, False, None),)),
         'queryNodeStatus': ((), ((0, 'success', 'TNodeStatus', False, None),)),
@@ -196,6 +188,18 @@ SERVICES: dict[str, Any] = {
         'requestCommitIndex': (((1, 'header', 'Node', False, None),), ((0, 'success', 10, False, None),)),
         'pullTimeSeriesSchema': (((1, 'request', 'PullSchemaRequest', False, None),), ((0, 'success', 'PullSchemaResp', False, None),)),
         'readFile': (((1, 'filePath', 11, False, None), (2, 'offset', 10, False, None), (3, 'length', 8, False, None), (4, 'header', 'Node', False, None)), ((0, 'success', ('binary',), False, None),)),
+        'vote': (((1, 'request', 'ElectionRequest', False, None), (2, 'preVote', 2, False, None), (3, 'handover', 2, False, None)), ((0, 'success', 10, False, None),)),
+        'timeoutNow': (((1, 'term', 10, False, None), (2, 'leader', 'Node', False, None), (3, 'header', 'Node', False, None), (4, 'condition', 'HandOverCondition', False, None)), ((0, 'success', 10, False, None),)),
+        'checkLog': (((1, 'request', 'CheckLogRequest', False, None),), ((0, 'success', 'HeartBeatResponse', False, None),)),
+        'propose': (((1, 'request', 'ProposeRequest', False, None),), ((0, 'success', 'ProposeAnswer', False, None),)),
+        'readIndex': (((1, 'header', 'Node', False, None), (2, 'deadline_ms', 10, False, None)), ((0, 'success', 'ReadIndexAnswer', False, None),)),
+        'exile': (((1, 'identifier', 8, False, None),), ()),
+        'probe': (((1, 'own', 'Links', False, None),), ((0, 'success', 'Links', False, None),)),
+        'report': ((), ((0, 'success', 'NodeReport', False, None),)),
+        'findPlace': (((1, 'introduction', 'Introduction', False, None),), ((0, 'success', 'IdentifierRange', False, None),)),
+        'setReplicas': (((1, 'count', 8, False, None),), ()),
+        'resetPassword': (((1, 'password', 11, False, None),), ((0, 'success', 11, False, None),)),
+        'rejoin': ((), ()),
     },
     'DataExtension': {
         'hello': (((1, 'request', 'HelloRequest', False, None),), ((0, 'success', 'HelloAnswer', False, None),)),

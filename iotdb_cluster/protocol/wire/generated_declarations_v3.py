@@ -1,7 +1,7 @@
 # Made from thrift/*.thrift by `python -m iotdb_cluster.protocol.wire.stubs`.
 # ruff: noqa: E501
 # fmt: off
-"""The declarations of `client.thrift` and its includes, in the form that `declarations.py` describes."""
+"""The declarations of `client.thrift`, in the form that `declarations.py` describes."""
 
 from typing import Any
 

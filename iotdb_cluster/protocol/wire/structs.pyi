@@ -46,6 +46,12 @@ class ClaimedTagKeys(_Struct):
     mayWrite: bool | None = ...
     added: Sequence[PathKeys] | None = ...
 
+class ClusterStatus(_Struct):
+    nodes: Sequence[NodeStatus]
+    hasQuorum: bool
+    changesComplete: bool
+    problems: Sequence[Problem]
+
 class CommittedHistory(_Struct):
     history: bytes
     commit_index: int
@@ -232,6 +238,13 @@ class Node(_Struct):
 class NodeReport(_Struct):
     json: str
 
+class NodeStatus(_Struct):
+    node: Node
+    clientPort: int | None = ...
+    release: str | None = ...
+    state: int = ...
+    bytesToMove: int
+
 class OfferAnswer(_Struct):
     node: int
     snapshot: bytes
@@ -263,6 +276,12 @@ class PipeAnswer(_Struct):
     isFinal: bool | None = ...
     notes: bytes | None = ...
     deletes: bytes | None = ...
+
+class Problem(_Struct):
+    name: str
+    severity: int = ...
+    subject: str
+    advice: str
 
 class ProposeAnswer(_Struct):
     statuses: Sequence[TSStatus]

@@ -1,13 +1,13 @@
 """Writes the files that are generated from the IDL. `make fix` does that, too.
 
 `structs.pyi` and `structs_v3.pyi` have the types of the structs, whose classes are created at run time.
-`generated_declarations.py` and `generated_declarations_v3.py` have the declarations from which they are created.
+`generated_declarations.py` and `generated_declarations_v3.py` have the declarations for commands and clients.
 """
 
 from pathlib import Path
 
-from iotdb_cluster.protocol.wire.declarations import Declarations, parse_declarations
-from iotdb_cluster.protocol.wire.idl import FieldType, Interface, Kind, Struct, build_interface, thrift_directory
+from iotdb_cluster.protocol.wire.declarations import CURRENT_INTERFACE, INTERFACE_2020, Declarations, parse_interfaces
+from iotdb_cluster.protocol.wire.idl import FieldType, Interface, Kind, Struct, build_interface
 
 DIRECTORY = Path(__file__).parent
 _HEAD = """\
@@ -25,7 +25,7 @@ _DECLARATIONS_HEAD = """\
 # Made from thrift/*.thrift by `python -m iotdb_cluster.protocol.wire.stubs`.
 # ruff: noqa: E501
 # fmt: off
-\"""The declarations of `{file}` and its includes, in the form that `declarations.py` describes.\"""
+\"""The declarations of {source}, in the form that `declarations.py` describes.\"""
 
 from typing import Any
 """
@@ -47,16 +47,18 @@ def python_type(type: FieldType) -> str:
 
 def stubs() -> dict[str, str]:
     """Return the content of the generated files, by file name."""
-    files = {}
-    for file, suffix, head in (("extension.thrift", "", _HEAD), ("client.thrift", "_v3", _HEAD_V3)):
-        declared = parse_declarations(thrift_directory() / file)
-        files[f"structs{suffix}.pyi"] = _stub(head, build_interface(declared))
-        files[f"generated_declarations{suffix}.py"] = _declarations(file, declared)
+    files, interfaces = {}, parse_interfaces()
+    for copy, source, stub, head in (
+        (INTERFACE_2020, "`extension.thrift`, `admin.thrift` and their includes", "structs", _HEAD),
+        (CURRENT_INTERFACE, "`client.thrift`", "structs_v3", _HEAD_V3),
+    ):
+        files[f"{stub}.pyi"] = _stub(head, build_interface(interfaces[copy]))
+        files[f"{copy}.py"] = _declarations(source, interfaces[copy])
     return files
 
 
-def _declarations(file: str, declared: Declarations) -> str:
-    lines = [_DECLARATIONS_HEAD.format(file=file), "STRUCTS: dict[str, Any] = {"]
+def _declarations(source: str, declared: Declarations) -> str:
+    lines = [_DECLARATIONS_HEAD.format(source=source), "STRUCTS: dict[str, Any] = {"]
     lines += [f"    {name!r}: {fields!r}," for name, fields in declared.structs.items()]
     lines += ["}", "", "SERVICES: dict[str, Any] = {"]
     for service, methods in declared.services.items():

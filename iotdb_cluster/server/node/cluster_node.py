@@ -59,6 +59,7 @@ from iotdb_cluster.server.node.summary_keeper import SummaryKeeper
 from iotdb_cluster.server.node.wiring import Controllers
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.refusal_log import RefusalLog
+from iotdb_cluster.server.query.remote.examiner import ClusterExaminer
 from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpiries
 from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
 from iotdb_cluster.server.requests.node_changes import NodeChanges
@@ -151,6 +152,7 @@ class ClusterNode:
         """
         self._end: Pending[None] = Pending()
         self._confirmations = Confirmations(self.context, self.cluster)
+        self._examiner = ClusterExaminer(self.context, self.cluster, self.report)
         self._controllers = Controllers(
             self.context,
             self.cluster,
@@ -194,6 +196,7 @@ class ClusterNode:
             time_ns,
             self._refusals,
             self._confirmations,
+            self._examiner,
         )
         writes = Writes(self.context, self.cluster, self.group_client)
         reachability = self._controllers.loop.reachability

@@ -15,6 +15,7 @@ from iotdb_cluster.server.query.caches import QueryCaches
 from iotdb_cluster.server.query.context import BATCH_DIVISOR, QueryContext
 from iotdb_cluster.server.query.refusal_log import RefusalLog
 from iotdb_cluster.server.query.remote.calls import FragmentCalls, ReadRequest
+from iotdb_cluster.server.query.remote.examiner import ClusterExaminer
 from iotdb_cluster.types.helpers.sizes import KIB, MIB
 from iotdb_cluster.types.identity import GroupId, Node
 from iotdb_cluster.types.precision import Precision
@@ -41,6 +42,7 @@ class NodeParts:
     """A function that estimates the time on which most nodes agree, while there are jobs or continuous queries."""
     refusals: RefusalLog
     confirmations: Confirmations
+    examiner: ClusterExaminer
     caches: QueryCaches = field(default_factory=QueryCaches)
     remote_query_ids: Iterator[int] = field(default_factory=lambda: count(1))
     """A source of ids for the readers that this node opens on other nodes."""

@@ -635,6 +635,10 @@ class Report:
     """About how many data files wait for each kind of background work."""
     kept_directories: dict[str, DirectorySize] = field(default_factory=dict)
     """While the disk is low, the sizes of the node's directories `left-*` and `damaged`, by name."""
+    joining: tuple[NodeId, ...] = ()
+    """The members that were added, and do not have all their data yet."""
+    bytes_to_move: dict[NodeId, int] = field(default_factory=dict)
+    """The data that a leaving member still holds, and that any other member will receive, according to the meta log."""
 
     @property
     def meta(self) -> GroupReport | None:

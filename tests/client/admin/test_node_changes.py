@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.client.admin.changes.joining import JoinWatch, describe_join
+from iotdb_cluster.client.admin.changes.joining import JoinWatch, has_joined
 from iotdb_cluster.client.admin.changes.removal import Removal, RemovalResult
 from iotdb_cluster.client.admin.changes.start_progress import start_progress
 from iotdb_cluster.errors import CommandRefused, DiskNearlyFull, NodeEnded, OutcomeUnknown, RemoteError, Unreachable
@@ -71,24 +71,18 @@ def test_a_removal_that_leaves_a_zone_with_a_majority_warns_and_goes_on(play):
     assert said[0].startswith("warning: the cluster will not survive the loss of the zone a or b. Add 1 node in the")
 
 
-def test_a_removal_shows_what_is_left_and_ends_with_0_when_the_node_is_gone(play):
-    leaving = {"states": {LEAVER: "leaving"}, "group_members": {NodeId(1): (NodeId(1), LEAVER)}}
-    draining = report([1, 2, 3], slots={LEAVER: 40}, moves=(move(LEAVER, OTHER), move(OTHER, ME)), **leaving)
-    outcome, said = play(
-        [-1],
-        [
-            report([1, 2, 3]),
-            draining,
-            report([1, 2, 3], slots={LEAVER: 20}, **leaving),
-            report([1, 2, 3]),
-            report([1, 2]),
-        ],
-    )
+def test_a_removal_shows_the_share_that_has_moved_and_ends_with_0_when_the_node_is_gone(play, monkeypatch):
+    monkeypatch.setattr("iotdb_cluster.client.admin.changes.reports.SHARE_S", 0.0)
+    leaving = {"states": {LEAVER: "leaving"}}
+    copying = report([1, 3], bytes_to_move={LEAVER: 8 * MIB, ME: 4 * MIB}, moves=(move(LEAVER, ME),), **leaving)
+    begun_again = replace(copying, moves=())
+    stages = [report([1, 2, 3]), copying, begun_again, report([1, 3], **leaving), report([1, 2, 3]), report([1, 2])]
+    outcome, said = play([-1], stages)
     assert 0 == outcome == RemovalResult.GONE
-    left = "leaving: it owns {} slots and is in 1 data group of others"
     assert [
-        f"{left.format(40)}; 1.0 of 4.0 MB copied at 0.5 MB/s, 3.0 MB left in 1 move",
-        left.format(20),
+        "leaving: 25% of its data has moved, 6.0 MB to go",
+        "leaving: 25% of its data has moved, 8.0 MB to go",
+        "leaving: 100% of its data has moved, but the change is not complete yet",
         "leaving",
         "removed",
     ] == said
@@ -103,10 +97,7 @@ def test_a_removal_names_who_else_does_not_answer(play):
     outcome, said = play([-1], [report([1, 2, 3]), asked, silent, report([1, 2], **led)])
     assert RemovalResult.GONE == outcome
     assert [
-        (
-            "leaving: it owns 1 slot and is in 0 data groups of others; "
-            "no response from a:1:2#2, for which groups may wait"
-        ),
+        "leaving: it hands over its work; no response from a:1:2#2, for which groups may wait",
         "removed",
     ] == said
 
@@ -212,10 +203,10 @@ MEMBERS = {ME: (ME, OTHER), OTHER: (ME, OTHER)}
 STAGES = [
     (None, "the node starts"),
     (report([], states={}), "asks the seed nodes"),
-    (report([1, 2], states={ME: "learner"}, slots={OTHER: 10}), "as a learner"),
+    (report([1, 2], states={ME: "learner"}, slots={OTHER: 10}), "it copies the cluster's metadata"),
     (
         report([1, 2], states={ME: "voter"}, slots={ME: 0}, group_members=MEMBERS, groups=(group(ME, (ME, OTHER)),)),
-        "it catches up in 1 data group (members change)",
+        "joining: it takes over its part of the work",
     ),
     (
         report(
@@ -223,11 +214,12 @@ STAGES = [
             states={ME: "voter"},
             slots={ME: 3},
             slots_to_move=2,
+            bytes_to_move={ME: 4 * MIB},
             moves=(move(OTHER, ME),),
             group_members=MEMBERS,
             groups=(group(ME, (ME, OTHER)), group(OTHER, (ME, OTHER))),
         ),
-        "it has 3, 2 still to move; 1.0 of 4.0 MB copied at 0.5 MB/s, 3.0 MB left in 1 move",
+        "joining: 25% of its data has moved, 3.0 MB to go",
     ),
     (
         report(
@@ -244,8 +236,8 @@ STAGES = [
 
 @pytest.mark.parametrize(("seen", "words"), STAGES)
 def test_what_is_left_for_a_joining_node(seen, words):
-    left = describe_join(seen)
-    assert left is None if words is None else words in left
+    assert (words is None) == (seen is not None and has_joined(seen))
+    assert words is None or words in JoinWatch(("a", 1), lambda: None, print).describe(seen)
 
 
 def test_an_arrival_is_told_stage_by_stage(monkeypatch):
@@ -255,7 +247,7 @@ def test_an_arrival_is_told_stage_by_stage(monkeypatch):
     arrived = JoinWatch(("a", 1), lambda: None, said.append).wait(60.0)
     assert ME == arrived.node.identifier
     assert len(STAGES) == len(said)
-    assert "node 1 is in: 0 slots, a replica of 2 data groups" == said[-1]
+    assert "node 1 is in: it takes its part of all new data" == said[-1]
 
 
 def test_a_new_node_that_ends_is_quoted_at_once(monkeypatch):

@@ -84,9 +84,9 @@ def test_a_cluster_in_one_zone_gets_the_verdict_but_no_warning(ring, replica_num
             "abcacb",
             3,
             "zone_holds_majority",
-            "a better place on the ring: stop the node, and run 'iotdb-cluster rejoin'",
+            "a better place among the zones: stop the node, and run 'iotdb-cluster rejoin'",
         ),
-        ("aabbcc", 3, "zone_holds_majority", "better places on the ring. Begin with the first"),
+        ("aabbcc", 3, "zone_holds_majority", "better places among the zones. Begin with the first"),
         ("abca", 3, "zone_holds_majority", "Add 1 node in the zone b and 1 node in the zone c."),
         (
             "abcab",

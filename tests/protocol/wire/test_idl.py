@@ -9,6 +9,7 @@ import thriftpy2
 from thriftpy2.thrift import TType
 
 from iotdb_cluster.protocol.wire import structs, structs_v3
+from iotdb_cluster.protocol.wire.declarations import declarations_in
 from iotdb_cluster.protocol.wire.idl import SERVICES, STRUCTS, Kind, thrift_directory
 from iotdb_cluster.protocol.wire.stubs import DIRECTORY as STUBS
 from iotdb_cluster.protocol.wire.stubs import stubs
@@ -130,9 +131,21 @@ def test_the_extension_adds_the_same_calls_to_both_services_and_queries_to_that_
         assert mirrored == service["extends"]
         added = shared | (queries if name == "DataExtension" else changes)
         assert added == set(service["methods"])
+        added |= {"clusterStatus"} if name == "MetaExtension" else set()
         assert added | set(SERVICES[mirrored].methods) == set(SERVICES[name].methods)
         described_methods[name] = {method: service["methods"][method] for method in shared}
     assert described_methods["MetaExtension"] == described_methods["DataExtension"]
+
+
+def test_the_handshake_of_the_file_for_users_is_a_part_of_that_between_nodes() -> None:
+    admin = declarations_in(thriftpy2.load(str(thrift_directory() / "admin.thrift")))
+    extension = declarations_in(EXTENSION)
+    for name in admin.structs.keys() & extension.structs.keys():
+        assert set(admin.structs[name]) <= set(extension.structs[name]), name
+    methods = admin.services["AdminService"]
+    assert {"clusterStatus"} == {
+        name for name in methods if methods[name] != extension.services["MetaExtension"].get(name)
+    }
 
 
 def test_the_extension_adds_to_the_client_port_what_a_client_may_do_without() -> None:

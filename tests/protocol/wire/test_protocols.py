@@ -28,7 +28,10 @@ some_structs = st.sampled_from(sorted(STRUCTS.values(), key=lambda struct: struc
     lambda struct: strategies.of_struct(struct).map(lambda value: (struct, value))
 )
 TOP = thriftpy2.load(str(thrift_directory() / "extension.thrift"))
-THEIR_CLASSES = {made.__name__: made for idl in (TOP.rpc, TOP.cluster, TOP) for made in idl.__thrift_meta__["structs"]}
+ADMIN = thriftpy2.load(str(thrift_directory() / "admin.thrift"))
+THEIR_CLASSES = {
+    made.__name__: made for idl in (TOP.rpc, TOP.cluster, ADMIN, TOP) for made in idl.__thrift_meta__["structs"]
+}
 
 
 def as_theirs(value: Any) -> Any:

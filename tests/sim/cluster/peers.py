@@ -96,7 +96,9 @@ class SimTransport:
         connection.call("hello", (greeting.request(),), timeout_ms, done)
         return pending
 
-    def call_as_tool(self, to: Node, method: str, arguments: tuple[Any, ...], timeout_ms: int) -> Pending[Any]:
+    def call_as_tool(
+        self, to: Node, method: str, arguments: tuple[Any, ...], timeout_ms: int, *, accepts_any_node: bool = False
+    ) -> Pending[Any]:
         """Call a meta port over a new connection, on which nobody is introduced."""
         connection = self.connect(to, Port.META)
 
@@ -110,7 +112,7 @@ class SimTransport:
             return answered
 
         async def work() -> Any:
-            greeting = Greeting(self._secret, None, expected=to)
+            greeting = Greeting(self._secret, None, expected=None if accepts_any_node else to)
             await call("prove", greeting.accepted(await call("hello", greeting.request()))[1])
             return await call(method, *arguments)
 

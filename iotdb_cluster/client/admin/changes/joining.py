@@ -1,9 +1,9 @@
 """Follows a new node until it has joined its cluster."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
-from iotdb_cluster.client.admin.changes.reports import describe_copies, report_of, survey_from
+from iotdb_cluster.client.admin.changes.reports import MovedShare, report_of, survey_from
 from iotdb_cluster.client.admin.changes.start_progress import start_progress
 from iotdb_cluster.client.admin.changes.watch import POLL_S, ChangeWatch
 from iotdb_cluster.client.admin.replacement_refusals import check_purpose
@@ -14,7 +14,6 @@ from iotdb_cluster.errors import (
 from iotdb_cluster.health.zone_verdict import ZonePlan
 from iotdb_cluster.system.polling import Timeout
 from iotdb_cluster.types.identity import NodeId
-from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.status.report import Report
 
 
@@ -31,6 +30,7 @@ class JoinWatch(ChangeWatch):
     say: Callable[[str], None]
     on_wait: Callable[[], None] = lambda: None
     replaces: NodeId | None = None
+    _share: MovedShare = field(default_factory=MovedShare, init=False)
 
     def poll(self) -> Report | None:
         """Return the node's report, or None while it does not respond.
@@ -49,7 +49,7 @@ class JoinWatch(ChangeWatch):
     def wait(self, timeout_s: float) -> Report:
         """Wait until the node and all its replicas have joined, and return its report. Raises `CommandRefused`."""
         report = self._wait_until_joined(timeout_s)
-        self._tell(f"node {report.node.identifier} is in: {_share(report)}")
+        self._tell(f"node {report.node.identifier} is in: {_holdings(report)}")
         if report.node.identifier not in report.successors.values():  # Otherwise the removal follows, and says it.
             self._tell_forecast(ZonePlan.of_report(report))
         for advice in filter(None, (each.advice for each in report.databases.values())):
@@ -66,12 +66,24 @@ class JoinWatch(ChangeWatch):
             self._tell(start_progress(report).words)
         raise CommandRefused(f"the node knows no cluster after {timeout_s:.0f} s; it keeps running")
 
+    def describe(self, report: Report | None) -> str:
+        """Describe how far the node has come with joining, according to its own report."""
+        if report is None:
+            return "the node starts"
+        me = report.node.identifier
+        if report.blind or me not in report.states:
+            answers = "; ".join(f"{address}: {answer}" for address, answer in report.waits_for.items())
+            return f"{report.obstacle or 'it asks the seed nodes to be added'}{f' ({answers})' if answers else ''}"
+        if me not in report.slots:
+            return "it copies the cluster's metadata; nodes join one at a time"
+        return f"joining: {self._share.describe(report, me) or 'it takes over its part of the work'}"
+
     def _wait_until_joined(self, timeout_s: float) -> Report:
         for _ in Timeout(timeout_s).polls(POLL_S):
             report = self.poll()
-            if report is not None and describe_join(report) is None:
+            if report is not None and has_joined(report):
                 return report
-            self._tell(describe_join(report) or "")
+            self._tell(self.describe(report))
             self._tell_reasons(report)
             self.on_wait()
         raise CommandRefused(f"not in after {timeout_s:.0f} s: {self._said}; the node keeps trying")
@@ -94,32 +106,15 @@ def is_arriving(report: Report) -> bool:
     return is_copying or (report.change is not None and not report.slots.get(me))
 
 
-def describe_join(report: Report | None) -> str | None:
-    """Describe what a joining node is waiting for, according to its own report. Return None once it has joined."""
-    if report is None:
-        return "the node starts"
+def has_joined(report: Report) -> bool:
+    """Tell whether a node's own report shows that it has all its replicas, and that no more data moves."""
     me = report.node.identifier
-    state = report.states.get(me)
-    if report.blind or state is None:
-        answers = "; ".join(f"{address}: {answer}" for address, answer in report.waits_for.items())
-        return f"{report.obstacle or 'it asks the seed nodes to be added'}{f' ({answers})' if answers else ''}"
-    if me not in report.slots:
-        part = "is known to the cluster" if state == "joining" else f"catches up with the meta log as a {state}"
-        return f"it {part}; one node is taken in at a time"
     wanted = {header for header, members in report.group_members.items() if me in members}
     held = {group.header for group in report.groups if me in group.members}
-    missing = len(wanted - held)
-    if not missing and report.slots_to_move:
-        copied = describe_copies(report, report.moves)
-        return f"slots move: it has {report.slots[me]}, {report.slots_to_move} still to move{copied}"
-    if missing or report.change is not None:
-        behind = f"it catches up in {counted(missing, 'data group')}" if missing else "it has caught up"
-        return f"it is on the ring; {behind} ({report.change or 'members change'})"
-    return None
+    return me in report.slots and wanted <= held and not report.slots_to_move and report.change is None
 
 
-def _share(report: Report) -> str:
-    me = report.node.identifier
-    groups = sum(me in members for members in report.group_members.values())
-    data = f", {report.share_of(me):.0%} of the data" if any(report.group_bytes.values()) else ""
-    return f"{counted(report.slots.get(me, 0), 'slot')}, a replica of {counted(groups, 'data group')}{data}"
+def _holdings(report: Report) -> str:
+    if not any(report.group_bytes.values()):
+        return "it takes its part of all new data"
+    return f"it holds {report.share_of(report.node.identifier):.0%} of the data"

@@ -5,9 +5,9 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 
 from iotdb_cluster.client.admin.calls import MetaClient
-from iotdb_cluster.client.admin.changes.joining import JoinWatch, describe_join
+from iotdb_cluster.client.admin.changes.joining import JoinWatch
 from iotdb_cluster.client.admin.changes.reports import (
-    describe_copies,
+    MovedShare,
     describe_silent_members,
     first_report,
     survey_from,
@@ -30,7 +30,6 @@ from iotdb_cluster.health.zone_verdict import ZonePlan
 from iotdb_cluster.system.interruptions import NOTHING_CHANGED
 from iotdb_cluster.system.polling import Timeout
 from iotdb_cluster.types.identity import Node, NodeId, address_text
-from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.status.report import Report
 
 AGREE = -1
@@ -126,7 +125,7 @@ class Removal(ChangeWatch):
             report = successor.poll()
             if report is not None and report.node.identifier in report.slots:
                 if not is_on_ring:
-                    self._tell(f"node {report.node.identifier} is on the ring")
+                    self._tell(f"node {report.node.identifier} has its place in the cluster")
                 is_on_ring = True
                 if must_ask or report.states.get(self.identifier, "leaving") == "leaving":
                     return self._finish_replacement(report, timeout)
@@ -139,7 +138,7 @@ class Removal(ChangeWatch):
             else:
                 self._refusal = None
                 if not is_on_ring:
-                    self._tell(describe_join(report) or "")
+                    self._tell(successor.describe(report))
             self._after_poll(report)
         if not is_on_ring:
             raise CommandRefused(f"not in after {timeout_s:.0f} s: {self._said}; the node keeps trying")
@@ -251,6 +250,7 @@ class Removal(ChangeWatch):
 
         `known` is an earlier report that lists them as members.
         """
+        shares = {identifier: MovedShare() for identifier in awaited}
         for _ in timeout.polls(POLL_S):
             report = first_report(self.asked, avoided=self.target, not_before=known)
             if report is not None:
@@ -258,9 +258,11 @@ class Removal(ChangeWatch):
                 if not left:
                     return report
                 leaving = [identifier for identifier in sorted(left) if report.states.get(identifier) == "leaving"]
-                self._tell(
-                    _progress(report, leaving[0]) + describe_silent_members(report, awaited) if leaving else "leaving"
-                )
+                if leaving:
+                    progress = shares[leaving[0]].describe(report, leaving[0]) or "it hands over its work"
+                    self._tell(f"leaving: {progress}{describe_silent_members(report, awaited)}")
+                else:
+                    self._tell("leaving")
             self._after_poll(report)
         self._tell("timed out; the removal continues in the background")
         return None
@@ -268,10 +270,3 @@ class Removal(ChangeWatch):
 
 def _is_leaving_or_gone(member: Node, report: Report) -> bool:
     return report.states.get(member.identifier) == "leaving" or member not in report.members
-
-
-def _progress(report: Report, identifier: NodeId) -> str:
-    slots = counted(report.slots.get(identifier, 0), "slot")
-    groups = sum(identifier in members for header, members in report.group_members.items() if header != identifier)
-    copied = describe_copies(report, [move for move in report.moves if move.source == identifier])
-    return f"leaving: it owns {slots} and is in {counted(groups, 'data group')} of others{copied}"

@@ -3,17 +3,21 @@
 from collections.abc import Sequence
 
 from iotdb_cluster.client.admin.calls import ask_report
-from iotdb_cluster.client.admin.status import describe_moves
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import (
     NotAuthenticated,
 )
+from iotdb_cluster.health.changes import bytes_to_move
 from iotdb_cluster.health.survey import HealthSurvey, take_survey
-from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.system.polling import Timeout
+from iotdb_cluster.types.helpers.sizes import size_text
 from iotdb_cluster.types.identity import NodeId
-from iotdb_cluster.types.status.report import MoveReport, Report
+from iotdb_cluster.types.status.report import Report
 
 REPORT_TIMEOUT_MS = 2_000
+
+SHARE_S = 1.0
+"""How often the share of the data that has moved is measured."""
 
 SILENT_MS = 5_000
 """How long a member must have been silent towards the leader before the progress message names it.
@@ -46,8 +50,11 @@ def first_report(
     return None
 
 
-def survey_from(report: Report) -> HealthSurvey:
-    """Build a survey from this report and those of the other members. A member with another secret counts as silent."""
+def survey_from(report: Report, *, without: NodeId | None = None) -> HealthSurvey:
+    """Build a survey from this report and those of the other members. A member with another secret counts as silent.
+
+    The member `without` is not asked.
+    """
 
     def ask(address: Address) -> Report | None:
         try:
@@ -55,7 +62,10 @@ def survey_from(report: Report) -> HealthSurvey:
         except NotAuthenticated:
             return None
 
-    return take_survey(report, lambda survey: [member.meta_address for member in survey.silent], ask)
+    def addresses(survey: HealthSurvey) -> list[Address]:
+        return [member.meta_address for member in survey.silent if member.identifier != without]
+
+    return take_survey(report, addresses, ask)
 
 
 def describe_silent_members(report: Report, leaving: frozenset[NodeId] = frozenset()) -> str:
@@ -73,8 +83,30 @@ def describe_silent_members(report: Report, leaving: frozenset[NodeId] = frozens
     return f"; no response from {names}, for which groups may wait" if names else ""
 
 
-def describe_copies(report: Report, moves: Sequence[MoveReport]) -> str:
-    """Describe how much data all groups still have to hand over, and how far the reporting node's copies are."""
-    left = sum(each.moving_bytes for each in report.databases.values())
-    texts = f"{left / MIB:.1f} MB still have to change groups" if left else "", describe_moves(moves)
-    return "".join(f"; {text}" for text in texts if text)
+class MovedShare:
+    """Describes which share of a joining or leaving node's data has moved.
+
+    The whole is the largest rest seen so far. Sizes are estimates, and clients go on writing, so the share is kept from
+    falling.
+    """
+
+    def __init__(self) -> None:
+        self._total_bytes = 0
+        self._percent = 0
+        self._text = ""
+        self._next_look: Timeout | None = None
+
+    def describe(self, report: Report, node: NodeId) -> str:
+        """Return the share in words, or an empty string if the node has had no data to move so far."""
+        if self._text and self._next_look is not None and not self._next_look.has_passed:
+            return self._text
+        self._next_look = Timeout(SHARE_S)
+        # Only the receivers know how far their copies have come.
+        needs_others = report.states.get(node) == "leaving" and node in report.bytes_to_move
+        left_bytes = bytes_to_move(survey_from(report, without=node) if needs_others else HealthSurvey([report]), node)
+        self._total_bytes = max(self._total_bytes, report.bytes_to_move.get(node, 0))
+        if self._total_bytes:
+            self._percent = max(self._percent, 100 * (self._total_bytes - left_bytes) // self._total_bytes)
+            rest = f"{size_text(left_bytes)} to go" if left_bytes else "but the change is not complete yet"
+            self._text = f"{self._percent}% of its data has moved, {rest}"
+        return self._text

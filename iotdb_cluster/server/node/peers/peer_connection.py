@@ -108,12 +108,14 @@ class Connector:
         with self._connect(address, Port.META, ends_at_ms) as client:
             return self._greet(client, address, Port.META)[0]
 
-    def call_as_tool(self, to: Node, method: str, arguments: tuple[Any, ...], ends_at_ms: int) -> Any:
+    def call_as_tool(
+        self, to: Node, expected: Node | None, method: str, arguments: tuple[Any, ...], ends_at_ms: int
+    ) -> Any:
         """Make one call to a node's meta port as a command-line tool does: with the secret, but not as a node.
 
-        Raises `RequestError`.
+        Raises `RequestError`, also if a node is `expected` and another one responds.
         """
-        greeting = Greeting(self.secret, None, expected=to, others=self._other_secrets())
+        greeting = Greeting(self.secret, None, expected=expected, others=self._other_secrets())
         with self._connect(to.meta_address, Port.META, ends_at_ms) as client:
             ends_at_ms = client.greeting_ends_at_ms
             _, proof = greeting.accepted(client.call("hello", (greeting.request(),), self.left_ms(ends_at_ms)))

@@ -90,9 +90,22 @@ class PeerTransport:
         ends_at_ms = self._connector.now_ms() + timeout_ms
         return BlockingCall(lambda: lambda _: self._connector.introduce((ip, meta_port), ends_at_ms))
 
-    def call_as_tool(self, to: Node, method: str, arguments: tuple[Any, ...], timeout_ms: int) -> Pending[Any]:
+    def call_as_tool(
+        self, to: Node, method: str, arguments: tuple[Any, ...], timeout_ms: int, *, accepts_any_node: bool = False
+    ) -> Pending[Any]:
         ends_at_ms = self._connector.now_ms() + timeout_ms
-        return BlockingCall(lambda: lambda _: self._connector.call_as_tool(to, method, arguments, ends_at_ms))
+        expected = None if accepts_any_node else to
+        outcome: Pending[Any] = Pending()
+
+        def call() -> None:
+            try:
+                outcome.resolve(self._connector.call_as_tool(to, expected, method, arguments, ends_at_ms))
+            except Exception as error:  # noqa: BLE001 - any error is the outcome, raised where the call is awaited
+                outcome.fail(error)
+
+        # Each call has a thread, so that several nodes that do not respond cost one timeout together.
+        threading.Thread(target=call, name="tool-call", daemon=True).start()
+        return outcome
 
     def close(self, timeout_s: float = 2.0) -> bool:
         with self._guard:

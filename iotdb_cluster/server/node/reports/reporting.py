@@ -30,6 +30,7 @@ from iotdb_cluster.server.node.reports.move_progress import MoveProgress, MoveTa
 from iotdb_cluster.server.node.reports.series_report import series_report, series_samples
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.system.background_time import Work
+from iotdb_cluster.topology.data_to_move import bytes_to_move
 from iotdb_cluster.topology.hashing import slot_of
 from iotdb_cluster.topology.moves import Decision, MoveRecord
 from iotdb_cluster.topology.placement import WEIGHED_BYTES
@@ -228,6 +229,7 @@ def _clock_report(state: MetaState, groups: DataGroups) -> ClockReport:
 def _with_cluster(report: Report, state: MetaState, roster: Roster) -> Report:
     table, placement = roster.table, state.placement
     to_move = slots_to_move(table, roster.staying, state.moves, placement.wanted)
+    change = roster.change_under_way or _moving(state, to_move)
     moving = {slot for slot, to in {**placement.wanted, **state.moves.targets}.items() if to != table.owners[slot]}
     databases, buckets, group_bytes = {}, {}, Counter[NodeId]()
     for path in state.databases:
@@ -253,7 +255,9 @@ def _with_cluster(report: Report, state: MetaState, roster: Roster) -> Report:
         group_bytes=dict(group_bytes),
         states={each.identifier: _state_of(roster, each.identifier) for each in roster.nodes},
         group_members={each.header.identifier: tuple(sorted(each.members)) for each in roster.groups},
-        change=roster.change_under_way or _moving(state, to_move),
+        change=change,
+        joining=tuple(sorted(state.joining)),
+        bytes_to_move=bytes_to_move(roster, state.moves, placement) if change else {},
         slots_to_move=to_move,
     )
 

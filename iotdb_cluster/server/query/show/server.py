@@ -112,9 +112,12 @@ async def _all_members(node: NodeParts) -> list[_Member]:
 
 
 async def _member(parts: NodeParts, node: Node) -> _Member:
-    context, roster = parts.context, parts.cluster.ready_state().roster
+    context, state = parts.context, parts.cluster.ready_state()
+    roster = state.roster
     assert roster is not None, "a cluster with a table has a roster"
-    status = "Removing" if node.identifier in roster.leaving else "Running"
+    status = "Joining" if node.identifier in state.joining else "Running"
+    if node.identifier in roster.leaving:
+        status = "Removing"
     port = context.address_book.client_port_of(node.identifier)
     if node.identifier != context.me.identifier:
         try:

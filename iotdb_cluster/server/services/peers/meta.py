@@ -7,6 +7,7 @@ from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.server.requests.audit import audited
 from iotdb_cluster.server.requests.node_changes import NodeChanges
 from iotdb_cluster.server.requests.statements.accounts import AccountStatements
+from iotdb_cluster.server.services.peers.cluster_status import status_struct
 from iotdb_cluster.server.services.peers.raft import Caller, ClusterPorts, RaftService
 from iotdb_cluster.types.identity import NodeId, host_of
 
@@ -60,6 +61,9 @@ class MetaService(RaftService):
             await node.cluster.wait_until_set_up(node.context.clock, deadline)
             await AccountStatements(node).reset_password(user, password, deadline)
         return user
+
+    async def cluster_status(self, caller: Caller) -> structs.ClusterStatus:
+        return status_struct(await self._node.examiner.examine())
 
     def query_node_status(self, caller: Caller) -> structs.TNodeStatus:
         return structs.TNodeStatus()
