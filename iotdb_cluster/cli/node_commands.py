@@ -14,6 +14,7 @@ from iotdb_cluster.errors import CommandRefused, StartRefused
 from iotdb_cluster.examples import EXAMPLES
 from iotdb_cluster.system.interruptions import explain_interruption
 from iotdb_cluster.system.launcher import command_for
+from iotdb_cluster.system.lookups import exists
 from iotdb_cluster.system.option_defaults import CONFIGURED, VALID_DAYS
 from iotdb_cluster.types.dates.time_zones import normalised
 from iotdb_cluster.types.precision import Precision
@@ -530,7 +531,7 @@ def examples(
     """
     directory.mkdir(parents=True, exist_ok=True)
     for file in sorted(EXAMPLES.glob("[!_]*")):
-        if (directory / file.name).exists():
+        if exists(directory / file.name):
             say(f"kept {directory / file.name}")
         else:
             say(f"wrote {shutil.copyfile(file, directory / file.name)}")

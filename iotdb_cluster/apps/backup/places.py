@@ -10,6 +10,7 @@ from uuid import uuid4
 from iotdb_cluster.apps.backup import s3
 from iotdb_cluster.errors import CommandRefused, StartRefused
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, RealDisk, ShareDisk
+from iotdb_cluster.system.lookups import exists, files_below
 from iotdb_cluster.system.temporary_files import temporary_directory
 
 _COPY_BYTES = 8 << 20
@@ -53,7 +54,7 @@ class Place:
 
     def files_below(self, directory: str) -> set[str]:
         root = self.disk.root
-        return {path.relative_to(root).as_posix() for path in (root / directory).rglob("*") if path.is_file()}
+        return {path.relative_to(root).as_posix() for path in files_below(root / directory)}
 
     def is_open_to_others(self, directory: str) -> bool:
         """Tell whether the permissions let other users into a subdirectory. For an S3 bucket, this is always False."""
@@ -235,7 +236,7 @@ def open_place(
     if "://" in name:
         raise CommandRefused(f"{s3.without_keys(name)} is neither a directory nor an address that begins with s3://")
     root = Path(name)
-    is_new = not root.exists()
+    is_new = not exists(root)
     if not (root.is_dir() or (is_new and to_write)):
         raise CommandRefused(f"{name} is not a directory")
     _check_content(Place(name, RealDisk(root, read_only=True)), what, marks)

@@ -16,6 +16,7 @@ from iotdb_cluster.sql.names import name_text, path_text, quoted
 from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.storage.columns.arrow_arrays import column_to_arrow, devices_to_arrow, times_to_arrow
 from iotdb_cluster.storage.columns.blocks import DeviceRows, joined
+from iotdb_cluster.system.lookups import exists
 from iotdb_cluster.system.new_files import make_directories, sync_directory, synced
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.parquet_pages import DATA_PAGE_VERSION
@@ -89,7 +90,7 @@ class SavedValues:
         rows = joined(self._rows)
         table = self._table_of(rows)
         paths = (self.directory / f"values-{number:06}.parquet" for number in self._numbers)
-        path = next(path for path in paths if not path.exists() and not _hidden(path).exists())
+        path = next(path for path in paths if not exists(path) and not exists(_hidden(path)))
         with synced(_hidden(path).open("xb")) as file:
             pa.parquet.write_table(table, file, data_page_version=DATA_PAGE_VERSION)
         _hidden(path).rename(path)

@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.system.lookups import exists
 from iotdb_cluster.system.new_files import write_file
 from iotdb_cluster.system.option_defaults import VALID_DAYS
 
@@ -31,7 +32,7 @@ class Authority:
 
     def __init__(self, directory: Path, *, may_create: bool = True) -> None:
         self.ca_file, key_file = directory / "ca.pem", directory / "ca.key"
-        is_new = may_create and not (self.ca_file.exists() or key_file.exists())
+        is_new = may_create and not (exists(self.ca_file) or exists(key_file))
         self.advice = f"{'created a new' if is_new else 'using the'} authority in {directory}; keep its ca.key secret"
         if is_new:
             # Two authorities with the same name would make refusals hard to understand.

@@ -29,6 +29,7 @@ from iotdb_cluster.server.node.configuration.variables import without_settings
 from iotdb_cluster.settings import PG_PORT, RPC_PORT, Settings, new_secret
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.logstore.identity import IdentityStore
+from iotdb_cluster.system.lookups import exists
 from iotdb_cluster.system.new_files import make_directories, make_private_directory, write_file
 from iotdb_cluster.system.polling import Timeout
 from iotdb_cluster.types.messages.wording import counted
@@ -312,7 +313,7 @@ class LocalCluster:
         free = _free_ports({port for node in self.nodes for port in node.ports})
         # The directory of a removed node stays, and no other node may use it.
         numbers = itertools.count(len(self.nodes) + 1)
-        directory = next(path for path in (self.directory / f"node{number}" for number in numbers) if not path.exists())
+        directory = next(path for path in (self.directory / f"node{number}" for number in numbers) if not exists(path))
         node = LocalNode(next(free), next(free), next(free), directory, _next_rpc_port(self.nodes))
         self._write_configuration(node, settings)
         return node
@@ -414,7 +415,7 @@ SECRET_FILE = "secret"
 def secret_of(directory: Path) -> str:
     """Return the secret stored in a cluster's directory, and create one first if the cluster is new."""
     file = directory / SECRET_FILE
-    if not file.exists():
+    if not exists(file):
         write_file(file, f"{new_secret()}\n".encode(), 0o600)
     return file.read_text(encoding="ascii").strip()
 
@@ -487,7 +488,7 @@ def _lock(directory: Path, held: ExitStack) -> None:
 def remembered_nodes(directory: Path) -> list[LocalNode]:
     """Return the nodes recorded in a directory's `cluster.json`, or an empty list for a new directory."""
     path = directory / REMEMBERED
-    if not path.exists():
+    if not exists(path):
         return []
     try:
         nodes = json.loads(path.read_text(encoding="utf-8"))["nodes"]

@@ -21,6 +21,7 @@ from iotdb_cluster.protocol.network.listening_socket import bound_socket
 from iotdb_cluster.server.node.configuration.config import files_in, load_file
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, PERMIT_FILE
+from iotdb_cluster.system.lookups import exists, files_below
 from iotdb_cluster.system.new_files import make_directories, make_private_directory, sync_directory, write_file
 
 ROOT_VARIABLE = "IOTDB_INSTALL_ROOT"
@@ -77,11 +78,11 @@ class Installation:
         assert configuration.file is not None
         self.check(Settings(**configuration.chosen))
         lines = self.add_units()
-        for file in sorted(source.rglob("*")):
-            if file.is_file() and file != configuration.file:
+        for file in files_below(source):
+            if file != configuration.file:
                 self._copy(file, self.conf / file.relative_to(source))
         permit = home / PERMIT_FILE
-        if permit.exists():
+        if exists(permit):
             self._leave_permit(Settings(**configuration.chosen))
         # This file comes last, so an interrupted installation can be repeated.
         self._copy(configuration.file, self.conf / configuration.file.name)
@@ -100,14 +101,14 @@ class Installation:
             return lines
         for name in UNITS:
             file = self._placed(UNIT_DIRECTORY) / name
-            lines.append(f"kept {file}" if file.exists() else write_file(file, unit_text(name).encode(), 0o644))
+            lines.append(f"kept {file}" if exists(file) else write_file(file, unit_text(name).encode(), 0o644))
         if self._is_real and has_systemd():
             run_tool(["systemctl", "daemon-reload"])
         return lines
 
     def _leave_permit(self, settings: Settings) -> None:
         directory = self._placed(Path(settings.data_dir))
-        if (directory / IDENTITY_FILE).exists():
+        if exists(directory / IDENTITY_FILE):
             return
         if not directory.exists():
             _make_public_directory(directory.parent)

@@ -35,6 +35,7 @@ from iotdb_cluster.server.node.configuration.variables import variable_of
 from iotdb_cluster.settings import SeedNode, Settings, host_fault, is_loopback, new_secret, seed_nodes_text
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE
+from iotdb_cluster.system.lookups import exists
 from iotdb_cluster.system.new_files import write_file
 from iotdb_cluster.types.identity import Node, address_text
 from iotdb_cluster.types.status.report import Report
@@ -232,7 +233,7 @@ class _Growth:
                 f"the {len(self.members)} nodes of this cluster have no TLS. Leave out --tls and --authority, or "
                 "switch them first: see 'Switching a running cluster' in docs/security.md"
             )
-        if self.existing.file is not None and (key := self.existing.file.parent / Settings().tls_key).exists():
+        if self.existing.file is not None and exists(key := self.existing.file.parent / Settings().tls_key):
             raise CommandRefused(f"{key} exists, but TLS is off: turn it on with that key, or move the file away")
 
     def changes(self) -> dict[str, str]:

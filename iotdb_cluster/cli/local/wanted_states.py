@@ -24,6 +24,7 @@ from iotdb_cluster.server.node.configuration.config import Configuration, files_
 from iotdb_cluster.settings import SECRETS, Settings, seed_nodes_text
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, decode_identity
+from iotdb_cluster.system.lookups import files_below
 from iotdb_cluster.system.polling import Timeout
 from iotdb_cluster.types.identity import NodeId, address_text
 from iotdb_cluster.types.precision import Precision
@@ -107,9 +108,9 @@ def already_installed(installation: Installation, home: Path) -> str | None:
             f"{installed.source} exists already, and differs from {offered.source} in {', '.join(different)}: "
             "this machine has a node, so edit that file instead"
         )
-    for file in sorted(source.rglob("*")):
+    for file in files_below(source):
         copy = installation.conf / file.relative_to(source)
-        if file.is_file() and file != offered.file and not copy.exists():
+        if file != offered.file and not copy.exists():
             raise CommandRefused(f"{installed.source} exists already, but {copy} is missing: copy {file} there")
     if not installation.has_units:
         return "\n".join(installation.add_units())

@@ -19,6 +19,7 @@ from iotdb_cluster.errors import StartRefused, StorageFailure
 from iotdb_cluster.storage.logstore.paths import TEMPORARY_SUFFIX, checked_path
 from iotdb_cluster.system.ballast import SLACK_BYTES, Ballast
 from iotdb_cluster.system.free_space import NO_SPACE
+from iotdb_cluster.system.lookups import status_of
 from iotdb_cluster.system.new_files import sync_directory
 from iotdb_cluster.types.disk import Bytes, DirectorySize
 
@@ -48,17 +49,6 @@ def _as_storage_failure(operation: str, path: str) -> Iterator[None]:
         raise
     except OSError as error:
         raise StorageFailure(operation, path, error) from error
-
-
-def _status_of(path: Path) -> os.stat_result | None:
-    """Look up a path, and return None if nothing is there. Any other failure raises `OSError`.
-
-    `os.path.exists` would report a file as absent if the disk fails or permission is denied.
-    """
-    try:
-        return os.stat(path)
-    except FileNotFoundError, NotADirectoryError:
-        return None
 
 
 def _write_all(descriptor: int, data: Bytes, at: int) -> None:
@@ -195,7 +185,7 @@ def is_in_use(lock: Path) -> bool:
 
     The test takes a shared lock, because NFS grants an exclusive one only for a file that is open for writing.
     """
-    if _status_of(lock) is None:
+    if status_of(lock) is None:
         return False
     with lock.open("rb") as file:
         try:
@@ -247,7 +237,7 @@ class RealDisk:
 
     def exists(self, path: str) -> bool:
         with _as_storage_failure("look for", path):
-            return _status_of(self._at(path)) is not None
+            return status_of(self._at(path)) is not None
 
     def size(self, path: str) -> int:
         with _as_storage_failure("size", path):
@@ -255,7 +245,7 @@ class RealDisk:
 
     def is_linked(self, path: str) -> bool:
         with _as_storage_failure("look for", path):
-            status = _status_of(self._at(path))
+            status = status_of(self._at(path))
         return status is not None and status.st_nlink > 1
 
     def directory_size(self, path: str) -> DirectorySize:
@@ -302,7 +292,7 @@ class RealDisk:
         """Open for appending. A new file is durable in its directory when this returns."""
         full = self._writable("append", path)
         with _as_storage_failure("open", path):
-            is_new = _status_of(full) is None
+            is_new = status_of(full) is None
             if is_new:
                 self._make_directory(full.parent)
             descriptor = self.ballast.with_room(lambda: os.open(full, _GROWING_FILE, 0o644))
@@ -384,7 +374,7 @@ class RealDisk:
     def remove(self, path: str) -> None:
         full = self._writable("remove", path)
         with _as_storage_failure("remove", path):
-            if _status_of(full) is not None or full.is_symlink():
+            if status_of(full) is not None or full.is_symlink():
                 self.ballast.with_room(full.unlink)
                 self._sync_directory(full.parent)
 
@@ -395,7 +385,7 @@ class RealDisk:
     def remove_directory(self, path: str) -> None:
         full = self._writable("remove directory", path)
         with _as_storage_failure("remove directory", path):
-            if _status_of(full) is not None:
+            if status_of(full) is not None:
                 self.ballast.with_room(partial(shutil.rmtree, full))
                 self._sync_directory(full.parent)
 

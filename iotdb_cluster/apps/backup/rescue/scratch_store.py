@@ -43,7 +43,7 @@ def link_files(disk: RealDisk, header: NodeId, scratch: RealDisk, directory: str
     Data files never change, so they are only linked. Temporary files and unreadable files are left out.
     """
     original = disk.root / store_directory(header)
-    # Unlike `Path.is_file`, `os.path.isfile` does not raise for a file that cannot be looked up.
+    # A file that cannot be looked up is left out on purpose. The store reports it as missing if it needs that file.
     for path in filter(os.path.isfile, original.rglob("*")):
         target = scratch.root / directory / path.relative_to(original)
         target.parent.mkdir(parents=True, exist_ok=True)

@@ -47,6 +47,7 @@ from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.sql.names import name_text, path_text
 from iotdb_cluster.sql.times import time_literal
 from iotdb_cluster.storage.columns.wide_arrays import most_wide_rows
+from iotdb_cluster.system.lookups import exists
 from iotdb_cluster.system.new_files import make_directories, synced, write_file
 from iotdb_cluster.types.parquet_pages import DATA_PAGE_VERSION
 from iotdb_cluster.types.paths import ROOT, split_series, stored_path
@@ -95,7 +96,7 @@ class Parts:
         file = self.directory / STATE_FILE
         if not resume:
             self.remove()
-        elif file.exists():
+        elif exists(file):
             try:
                 self.state = State(**json.loads(file.read_text(encoding="utf-8")))
             except (ValueError, TypeError) as error:
@@ -140,7 +141,7 @@ class Parts:
         return [self._path(number) for number in range(self.state.parts)]
 
     def remove(self) -> None:
-        if (self.directory / STATE_FILE).exists():
+        if exists(self.directory / STATE_FILE):
             shutil.rmtree(self.directory)
 
     def _path(self, number: int) -> Path:

@@ -19,6 +19,7 @@ from iotdb_cluster.apps.import_export.exporter.series_columns import DEVICE
 from iotdb_cluster.client.result import TIME
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.sql.expressions import END_OF_GROUP
+from iotdb_cluster.system.lookups import exists, is_file
 from iotdb_cluster.system.new_files import sync_directory, sync_file
 from iotdb_cluster.types.paths import ROOT
 
@@ -40,7 +41,7 @@ class TargetFile:
         """The new name of the earlier file, if an export without values would have replaced its rows."""
 
     def check_free(self) -> None:
-        if not self._may_replace and self._path.exists():
+        if not self._may_replace and exists(self._path):
             raise CommandRefused(f"{self._path} exists, and may be the only copy of its points: choose another name")
 
     def noted(self, table: pa.Table) -> pa.Table:
@@ -74,12 +75,12 @@ class TargetFile:
         sync_directory(self._path.parent)
 
     def _would_lose_rows(self, new: Path) -> bool:
-        return self._path.is_file() and not filecmp.cmp(self._path, new, shallow=False) and _may_have_rows(self._path)
+        return is_file(self._path) and not filecmp.cmp(self._path, new, shallow=False) and _may_have_rows(self._path)
 
     def _keep_earlier_file(self) -> None:
         """Rename the existing file. The new name keeps the ending, so that the format is still evident."""
         names = (self._path.with_stem(f"{self._path.stem}.kept-{number}") for number in count(1))
-        self.kept = self._path.rename(next(name for name in names if not os.path.lexists(name)))
+        self.kept = self._path.rename(next(name for name in names if not exists(name) and not name.is_symlink()))
         sync_directory(self._path.parent)
 
 

@@ -16,9 +16,11 @@ from iotdb_cluster.apps.import_export.importer.parts import Expired, Progress, S
 from iotdb_cluster.apps.import_export.importer.points import Points, last_points
 from iotdb_cluster.apps.import_export.importer.read_back import are_equal, read_back
 from iotdb_cluster.apps.import_export.importer.restored_keys import store_tag_keys
+from iotdb_cluster.apps.import_export.importer.sources.containers import data_files_below
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.system.lookups import exists
 from iotdb_cluster.system.new_files import write_file
 from iotdb_cluster.types.messages.wording import counted
 
@@ -77,12 +79,14 @@ class StateFile:
         self.path = state_path(sources[0])
         self._warn = warn
         self._can_keep = True
-        about = [each.stat() for source in sources for each in (source.rglob("*") if source.is_dir() else [source])]
+        about = [
+            each.stat() for source in sources for each in (data_files_below(source) if source.is_dir() else [source])
+        ]
         new = State(
             sum(each.st_size for each in about), max((each.st_mtime_ns for each in about), default=0), repr(options)
         )
         self.state = new
-        if not resume or not self.path.exists():
+        if not resume or not exists(self.path):
             return
         try:
             found = json.loads(self.path.read_text(encoding="utf-8"))

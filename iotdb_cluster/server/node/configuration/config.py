@@ -30,6 +30,7 @@ from iotdb_cluster.server.node.configuration.variables import (
 )
 from iotdb_cluster.settings import SECRETS, SeedNode, Settings, is_loopback, seed_nodes_text
 from iotdb_cluster.system.journald import print_error
+from iotdb_cluster.system.lookups import is_file
 from iotdb_cluster.system.option_defaults import CONFIGURED
 from iotdb_cluster.system.secret_files import read_secret
 from iotdb_cluster.types.helpers.passwords import DEFAULT_COST, ROUNDS_MAX_COUNT, Cost
@@ -312,7 +313,12 @@ def default_password_warning(settings: Settings) -> str:
 
 def files_in(directory: Path) -> list[Path]:
     """The configuration files in a directory. Other spellings of the names count only if the usual ones are absent."""
-    usual = [directory / name for name in (YAML_NAME, PROPERTIES_NAME) if os.path.isfile(directory / name)]
+    try:
+        usual = [directory / name for name in (YAML_NAME, PROPERTIES_NAME) if is_file(directory / name)]
+    except PermissionError:
+        return []  # This user can neither use a file there nor replace one.
+    except OSError as error:
+        raise StartRefused(f"{error.filename}: {error.strerror}") from error
     if usual or not os.path.isdir(directory):
         return usual
     return sorted(file for file in directory.glob("*") if file.name.lower() in ANY_NAME)

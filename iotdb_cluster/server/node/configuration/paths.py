@@ -10,6 +10,7 @@ from pathlib import Path
 
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE
+from iotdb_cluster.system.lookups import exists
 
 FROM_WORKING_DIRECTORY = ("http_tls_cert", "http_tls_key")
 """The settings whose relative paths earlier releases resolved from the node's working directory."""
@@ -25,8 +26,16 @@ def as_named(path: Path) -> Path:
 
 
 def holds_node(directory: Path) -> bool:
-    """Return True if a directory has the data of a node: its identity file, or at least its log."""
-    return any(os.path.exists(directory / name) for name in (IDENTITY_FILE, "raft"))
+    """Return True if a directory has the data of a node: its identity file, or at least its log.
+
+    The result is False if this user may not look, because the commands of other users load the configuration, too.
+    """
+    try:
+        return any(exists(directory / name) for name in (IDENTITY_FILE, "raft"))
+    except PermissionError:
+        return False
+    except OSError as error:
+        raise StartRefused(f"cannot tell whether {directory} holds a node: {error.strerror}; check its disk") from error
 
 
 class RelativePaths:

@@ -20,6 +20,7 @@ from typing import IO
 from iotdb_cluster.apps.import_export.importer.layout import listed, printable, shown
 from iotdb_cluster.apps.import_export.importer.sources.memory_limit import limited_memory
 from iotdb_cluster.errors import MalformedInput, ValueRefused
+from iotdb_cluster.system.lookups import files_below
 from iotdb_cluster.types.helpers.sizes import size_text
 from iotdb_cluster.types.messages.remedies import NO_TSFILES
 
@@ -197,6 +198,11 @@ def _members(name: str, path: Path, spool: Spool, member: str, archives: tuple[s
             yield from _unpacked(f"{name}/{printable(each)}", inner, spool, "", ("zip", *archives))
 
 
+def data_files_below(directory: Path) -> list[Path]:
+    """List the files that the import of a directory reads. Raises `OSError` if any part of it cannot be examined."""
+    return files_below(directory, follows_links=True, skips=lambda name: is_hidden([name]))
+
+
 def is_hidden(parts: Iterable[str]) -> bool:
     """True for the path of a file that systems put beside the data, such as `_SUCCESS` and `.DS_Store`."""
-    return any(re.match(r"\.[^.]|__MACOSX$|_[A-Za-z_]+$|_(committed|started)_", part) for part in parts)
+    return any(re.match(r"\.[^.]|__MACOSX$|lost\+found$|_[A-Za-z_]+$|_(committed|started)_", part) for part in parts)

@@ -14,7 +14,7 @@ import pyarrow.parquet
 
 from iotdb_cluster.apps.import_export.importer.cells.values import cell_text
 from iotdb_cluster.apps.import_export.importer.layout import STORED_AS, printable, shown
-from iotdb_cluster.apps.import_export.importer.sources.containers import Input, is_hidden
+from iotdb_cluster.apps.import_export.importer.sources.containers import Input, data_files_below
 from iotdb_cluster.apps.import_export.importer.sources.memory_limit import limited_memory
 from iotdb_cluster.apps.import_export.importer.sources.parquet_batches import (
     READ_BYTES,
@@ -118,19 +118,17 @@ def _files_in(source: Input) -> list[Path]:
     if (source.path / ".published").is_dir():
         example = f"{shlex.quote(str(source.path))}/root.*"
         raise ValueRefused(f"{source.name}: is a copy of publish; name its databases, as in {example}")
-    paths = []
-    for path in source.path.rglob("*"):
-        if path.is_file() and not is_hidden(path.relative_to(source.path).parts):
-            with path.open("rb") as file:
-                if file.read(4) != b"PAR1":
-                    raise ValueRefused(
-                        f"{source.name}: is a directory with other files than Parquet, such as {printable(path.name)}; "
-                        f"name the files, as in {shlex.quote(str(source.path))}/*.csv"
-                    )
-            paths.append(path)
+    paths = data_files_below(source.path)
+    for path in paths:
+        with path.open("rb") as file:
+            if file.read(4) != b"PAR1":
+                raise ValueRefused(
+                    f"{source.name}: is a directory with other files than Parquet, such as {printable(path.name)}; "
+                    f"name the files, as in {shlex.quote(str(source.path))}/*.csv"
+                )
     if not paths:
         raise ValueRefused(f"{source.name}: is a directory without Parquet files")
-    return sorted(paths)
+    return paths
 
 
 def _schema_of(file: Any, partition: dict[str, str | None]) -> pa.Schema:
