@@ -17,9 +17,10 @@ from typing import Any
 from iotdb_cluster.errors import RequestError, StartRefused
 from iotdb_cluster.machine_zones import machine_zone
 from iotdb_cluster.types.dates.time_zones import normalised
+from iotdb_cluster.types.helpers.passwords import is_default_password
 from iotdb_cluster.types.helpers.placeholders import NOT_REPLACED, is_placeholder, placeholder_hint
 from iotdb_cluster.types.helpers.sizes import MIB
-from iotdb_cluster.types.identity import address_text
+from iotdb_cluster.types.identity import address_text, is_every_address
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.zones import zone_fault
 
@@ -610,6 +611,9 @@ class Settings:
     def check_for_new_cluster(self) -> None:
         """Raise `StartRefused` if a secret setting is only a placeholder, such as `${NAME}`.
 
+        The default password is refused, too, if a port listens on all addresses. That is how containers listen, and
+        their port forwarders can make every client look as if it were on the node's own machine.
+
         Only a new cluster is checked, because an existing cluster must keep working with the secret that it has.
         """
         if names := self.placeholder_secrets:
@@ -617,6 +621,19 @@ class Settings:
                 f"{names[0]} = {getattr(self, names[0])!r}: a new cluster needs a real value, because anybody could "
                 f"guess this one; {NOT_REPLACED}"
             )
+        for name, address in self.bind_addresses.items() if is_default_password(self.password) else ():
+            if is_every_address(address):
+                raise StartRefused(
+                    f"{name} = {address}: a new cluster that listens on all addresses needs a password of its own, "
+                    "because anybody could guess the default one. Set password, password_file or IOTDB_ROOT_PASSWORD"
+                )
+
+    @property
+    def bind_addresses(self) -> dict[str, str]:
+        """The addresses on which the node has open ports, by the name of their setting."""
+        addresses = {"bind_address": self.bind_address}
+        addresses |= {"http_bind_address": self.http_bind_address} if self.http_port else {}
+        return addresses | ({"pg_bind_address": self.pg_bind_address} if self.pg_port else {})
 
     @property
     def placeholder_secrets(self) -> list[str]:

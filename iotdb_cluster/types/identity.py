@@ -75,8 +75,12 @@ def host_to_reach(bind_address: str) -> str:
 
     A port on `::` accepts IPv4, too, whereas `::1` may be missing.
     """
-    listens_everywhere = not is_host_name(bind_address) and ipaddress.ip_address(bind_address).is_unspecified
-    return "127.0.0.1" if listens_everywhere else bind_address
+    return "127.0.0.1" if is_every_address(bind_address) else bind_address
+
+
+def is_every_address(bind_address: str) -> bool:
+    """True for `0.0.0.0` and `::`, on which a port listens on all addresses of its machine."""
+    return not is_host_name(bind_address) and ipaddress.ip_address(bind_address).is_unspecified
 
 
 def caller_ip(ip: str) -> str:

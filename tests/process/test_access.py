@@ -180,11 +180,13 @@ def the_default_password_stays_on_its_machine(site):
     import psycopg
 
     (machine,) = site.machines(1)
-    site.init(
-        [machine], password="root", **dict.fromkeys(("bind_address", "http_bind_address", "pg_bind_address"), "::")
-    )
-    del os.environ["IOTDB_PASSWORD"]
+    site.init([machine], **dict.fromkeys(("bind_address", "http_bind_address", "pg_bind_address"), "::"))
     remedy = "ALTER USER root SET PASSWORD"
+    # A new cluster on all addresses refuses the default password, but an existing one may have it.
+    machine.run("start -d")
+    machine.run(f'''sql -e "{remedy} 'root'"''')
+    machine.run("stop")
+    del os.environ["IOTDB_PASSWORD"]
     assert remedy in machine.run("start -d")
 
     machine.run(f"sql -e 'INSERT INTO {DEVICE}(time, bar) VALUES (0, 1.5)'")

@@ -52,7 +52,6 @@ def write_configurations(
     hosts, zones = split_zones(hosts)
     shared = _shared_settings(hosts, password, time_zone or _zone_of_machine(), systemd=systemd)
     shared |= precision_setting(precision)
-    Settings(**shared).check_for_new_cluster()
     data_dir = installation.default_data_dir if installation else directory / shared["data_dir"]
     # Without an installation, the directory of a service may be meant for another machine.
     kept_id = _cluster_id_in(data_dir) if len(hosts) <= 1 and (installation or not systemd) else None
@@ -62,6 +61,8 @@ def write_configurations(
         nodes = {directory / host: address_settings(host, zones[host]) | shared for host in hosts}
     else:
         nodes = {directory: (address_settings(hosts[0], zones[hosts[0]]) if hosts else {}) | shared}
+    for values in nodes.values():
+        Settings(**values).check_for_new_cluster()
     on_loopback = [values.get("local_ip") for values in nodes.values() if Settings(**values).is_loopback_only]
     if 0 < len(on_loopback) < len(nodes):
         raise CommandRefused(f"{on_loopback[0]}: the other machines cannot reach this address; pass the real one")

@@ -113,6 +113,8 @@ def test_a_remote_request_never_gets_the_session_of_a_local_one(site, monkeypatc
 @pytest.mark.parametrize("header", [{"X-Forwarded-For": "192.0.2.7"}, {"Forwarded": "for=192.0.2.7"}])
 def test_a_request_through_a_proxy_is_not_local(site, header):
     _, http, root = site
+    for name in ("X-Real-IP", "X-Forwarded-Proto", "X-Forwarded-Port", "Via", "CF-Connecting-IP", "True-Client-IP"):
+        assert {"is_needed": True} == http.get("/api/login", headers={name: "anything"}).json, name
 
     def write(value, headers):
         line = f"press bar={value} {SECONDS + value}"

@@ -299,10 +299,7 @@ def _loopback_of(host: str) -> str | None:
 
 def default_password_warning(settings: Settings) -> str:
     """Return the warning for a node whose main account has the default password, or "" if it serves only loopback."""
-    hosts = [settings.bind_address]
-    hosts += [settings.http_bind_address] if settings.http_port else []
-    hosts += [settings.pg_bind_address] if settings.pg_port else []
-    if all(map(is_loopback, hosts)):
+    if all(map(is_loopback, settings.bind_addresses.values())):
         return ""
     return (
         f"{settings.username} still has the default password, so clients on other machines cannot log in as "

@@ -43,3 +43,22 @@ def test_each_start_warns_of_placeholders(tmp_path):
     secret, directory = load(conf, environment={"IOTDB_CLUSTER_SECRET": "${MY_CLUSTER_SECRET}"}).notices
     assert secret.startswith("cluster_secret is only a placeholder")
     assert directory.startswith("data_dir = ${VOLUME}/db: is used as it is")
+
+
+@pytest.mark.parametrize("name", ["bind_address", "http_bind_address", "pg_bind_address"])
+@pytest.mark.parametrize("address", ["0.0.0.0", "::"])
+def test_a_new_cluster_on_all_addresses_refuses_the_default_password(name, address):
+    with pytest.raises(StartRefused, match=f"^{name} = {address}: .* needs a password"):
+        Settings(**{name: address}).check_for_new_cluster()
+    Settings(**{name: address}, password="chosen").check_for_new_cluster()
+    Settings(**{name: "10.0.0.1"}).check_for_new_cluster()
+
+
+def test_the_address_of_a_closed_port_needs_no_password():
+    Settings(http_bind_address="::", http_port=0, pg_bind_address="::", pg_port=0).check_for_new_cluster()
+
+
+def test_init_refuses_the_default_password_for_a_host_name(tmp_path):
+    with pytest.raises(StartRefused, match="needs a password"):
+        write_configurations(tmp_path, ["db1"], "root", systemd=False, time_zone="UTC")
+    assert [] == list(tmp_path.iterdir())
