@@ -93,6 +93,7 @@ class Feature(Enum):
     PARTIAL_REFILLS = FORMAT_13, "losses of continuous queries that a merge withdraws only in part"
 
     NEWCOMERS = FORMAT_14, "the record of the nodes that still receive their share of the data"
+    SHARED_TIME_LISTS = FORMAT_14, "lists of deleted time ranges that several series share"
 
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
