@@ -391,21 +391,32 @@ def publish(
         copy = PublishedCopy(place)
         preferred = {group: node for record in copy.records.values() for group, node in record.nodes}
         source = stack.enter_context(closing(RunningCluster(calls, preferred)))
-        paths = _chosen(databases, source.state.databases, "the cluster")
+        _chosen(databases, source.state.databases, "the cluster")
         if keep_expired is not None:
             copy.set_keeps_expired(keeps=keep_expired)
         publisher = Publisher(source, copy, scratch, bar)
-        if not databases:
-            # This comes first, because it frees names that differ from new ones only in case.
-            _remove_dropped(publisher)
-        for path in paths:
-            changed, days = publisher.publish(path)
-            bar.stop()
-            say(f"{path}: {counted(days, 'day')}, {changed:,} changed")
+        source.read_whole(lambda: _publish_databases(publisher, databases, bar), bar)
 
 
-def _remove_dropped(publisher: Publisher) -> None:
-    for path in publisher.dropped():
+def _publish_databases(publisher: Publisher, named: Sequence[str] | None, bar: ProgressBar) -> None:
+    """Publish the named databases, or all of them and remove the dropped ones.
+
+    A dropped database may have been renamed, so its copy stays until the others are up to date. It goes first only if
+    a new database needs its name, from which it differs only in case.
+    """
+    paths = _chosen(named, publisher.source.state.databases, "the cluster")
+    dropped = [] if named else publisher.dropped()
+    namesakes = [path for path in dropped if publisher.copy.has_name_like(path, paths)]
+    _remove_dropped(publisher, namesakes)
+    for path in paths:
+        changed, days = publisher.publish(path)
+        bar.stop()
+        say(f"{path}: {counted(days, 'day')}, {changed:,} changed")
+    _remove_dropped(publisher, [path for path in dropped if path not in namesakes])
+
+
+def _remove_dropped(publisher: Publisher, dropped: Sequence[str]) -> None:
+    for path in dropped:
         if publisher.copy.keeps_expired:
             say(f"{path}: kept, although the database was dropped, because this copy keeps expired points")
         else:

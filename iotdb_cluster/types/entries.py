@@ -80,6 +80,8 @@ class EntryKind(IntEnum):
     """Meta log: a person has asked to rewrite the data files of earlier releases, sorted by series."""
     TAKEOVER = 46
     """Meta log: a new node takes its place on the ring, and the members that it replaces begin to leave."""
+    RENAME = 47
+    """Meta log: a step of a rename, or of a DELETE that meets one."""
     PLAN_3 = 67
     """Data group's log: a plan of format 3. The number of a plan's kind is 64 plus its format."""
     PLAN_4 = 68
@@ -135,6 +137,7 @@ FIRST_FORMATS: Mapping[int, int] = {
     EntryKind.TAG_KEY_CHANGES: FORMAT_9,
     EntryKind.HISTORY_ORDER: FORMAT_10,
     EntryKind.TAKEOVER: FORMAT_11,
+    EntryKind.RENAME: FORMAT_14,
 }
 """The first format that has each kind of entry. The kinds that are not listed exist from format 2 on."""
 

@@ -95,6 +95,8 @@ class Feature(Enum):
     NEWCOMERS = FORMAT_14, "the record of the nodes that still receive their share of the data"
     SHARED_TIME_LISTS = FORMAT_14, "lists of deleted time ranges that several series share"
 
+    RECORDED_RENAMES = FORMAT_14, "renames"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

@@ -41,14 +41,22 @@ def back_up(
         raise CommandRefused(
             f"{archive.place.name} has backups of another cluster, which --keep would delete: choose a new directory"
         )
-    state, found = source.state, dict[str, list[BackupPart]]()
     tested = frozenset[bytes]() if before is None else before.tested
-    for path in state.databases:
-        earlier = () if before is None else before.databases.get(path, ())
-        database = _DatabaseCopy(archive, path, earlier, tested, checks, progress)
-        if offered := source.use(path, database.copy):
-            found[path] = [database.saved[part] for part in offered]
-            warn_of_disputes(path, offered, state.precision, progress)
+    copies: dict[str, _DatabaseCopy] = {}
+
+    def copy_databases() -> dict[str, list[BackupPart]]:
+        saved = {}
+        for path in source.state.databases:
+            if path not in copies:
+                earlier = () if before is None else before.databases.get(path, ())
+                copies[path] = _DatabaseCopy(archive, path, earlier, tested, checks, progress)
+            if offered := source.use(path, copies[path].copy):
+                saved[path] = [copies[path].saved.pop(part) for part in offered]
+                warn_of_disputes(path, offered, source.state.precision, progress)
+        return saved
+
+    found = source.read_whole(copy_databases, progress)
+    state = source.state
     for path in sorted(source.lost_to_drops()):
         progress.say(f"{path} was dropped meanwhile, so it is not in this generation")
         state = state.without_database(path)

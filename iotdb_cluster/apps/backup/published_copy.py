@@ -103,6 +103,10 @@ class PublishedCopy:
             self._directories[database] = next(each for each in choices if _folded(each) not in taken)
         return self._directories[database]
 
+    def has_name_like(self, database: str, others: Iterable[str]) -> bool:
+        """Tell whether a database's directory has a name that one of some other databases would want."""
+        return _folded(self.directory_of(database)) in map(_folded, others)
+
     def path_of(self, database: str, day: int) -> str:
         directory = self.directory_of(database)
         if day in OUTSIDE_CALENDAR:

@@ -12,6 +12,7 @@ from typing import Protocol
 
 from iotdb_cluster.apps.backup.parts import ALL_BUCKETS, OfferedPart, content_in, has_database, uncovered
 from iotdb_cluster.apps.copying.calls import Calls, state_of
+from iotdb_cluster.apps.copying.progress import Progress
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.datagroup.held_slots import slots_in
@@ -20,7 +21,15 @@ from iotdb_cluster.cluster.transfer.copy_plan import CopyPlan, plan_copy
 from iotdb_cluster.cluster.transfer.pull import is_damage
 from iotdb_cluster.cluster.transfer.range_sources import RangeSources, RangeUnavailable
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
-from iotdb_cluster.errors import MalformedInput, OutcomeUnknown, RequestError, SlotMoving, StatusCode, Unreachable
+from iotdb_cluster.errors import (
+    CommandRefused,
+    MalformedInput,
+    OutcomeUnknown,
+    RequestError,
+    SlotMoving,
+    StatusCode,
+    Unreachable,
+)
 from iotdb_cluster.pending import drive
 from iotdb_cluster.protocol.payloads.periods import Detail, PeriodsRequest, decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record
@@ -50,9 +59,25 @@ The replicas may be rebuilding these files from each other.
 """
 
 
+RENAME_WAIT_S = 2
+"""The pause in seconds before all snapshots are taken again, in which a rename can delete its other old series."""
+
+
+class _PointsRenamed(CommandRefused):
+    """A rename has deleted old series since the first snapshot, so their points may be in none of the snapshots."""
+
+
 class Source(Protocol):
     state: MetaState
     """The cluster's metadata: the databases, their TTLs and tag keys, and the accounts."""
+
+    def read_whole[T](self, read: Callable[[], T], progress: Progress) -> T:
+        """Call `read`, which uses all databases that it needs, and return its result.
+
+        A rename can move points from a data group that is read later to one that was read earlier. Then `read` is
+        interrupted before it gets the later part, and is called again with a new `state`. Raises `CommandRefused` if
+        that keeps happening.
+        """
 
     def use(self, path: str, work: Work) -> list[OfferedPart]:
         """Call `work` with each part of a database, which is the share that one data group holds.
@@ -118,6 +143,20 @@ class RunningCluster:
             with suppress(RequestError):
                 self._calls.call("backupPeriods", node, encode_record(request), timeout_ms=WITHDRAW_TIMEOUT_MS)
 
+    def read_whole[T](self, read: Callable[[], T], progress: Progress) -> T:
+        for _ in range(ATTEMPTS):
+            with suppress(_PointsRenamed):
+                return read()
+            progress.say("series were renamed meanwhile, so all databases are read again")
+            self.close()
+            self._calls.pause(RENAME_WAIT_S)
+            self.state = state_of(self._calls)
+            self._doubtful = set()
+        raise CommandRefused(
+            "series were renamed again and again while the databases were read, so some of their points would be "
+            "missing. Nothing was pruned: repeat the command when the renames have finished"
+        )
+
     def use(self, path: str, work: Work) -> list[OfferedPart]:
         def attempt() -> OfferedPart:
             work(part := self._part(path, uncovered(parts)))
@@ -144,11 +183,10 @@ class RunningCluster:
         self._retried(attempt)
 
     def lost_to_drops(self) -> set[str]:
-        return self._doubtful & self._dropped()
+        return self._doubtful & self._dropped(state_of(self._calls))
 
-    def _dropped(self) -> set[str]:
+    def _dropped(self, now: MetaState) -> set[str]:
         """Return the databases of `state` that have been dropped since, even if a write has created them again."""
-        now = state_of(self._calls)
         living = {path for path in now.databases if now.incarnation_of(path) == self.state.incarnation_of(path)}
         return set(self.state.databases) - living
 
@@ -213,8 +251,14 @@ class RunningCluster:
         membership, _ = Membership.decode(history.manifest.context)
         others = sorted(membership.all_voters - {answer.node}, key=lambda node: (node in self._silent, node))
         sources = RangeSources(history, [partial(self._helper, path, bucket, node, history) for node in others])
-        self._offers.append(_Offer(group, answer.node, history, slots, self._dropped(), sources))
+        now = state_of(self._calls)
+        self._check_no_rename(now)
+        self._offers.append(_Offer(group, answer.node, history, slots, self._dropped(now), sources))
         return self._offers[-1]
+
+    def _check_no_rename(self, now: MetaState) -> None:
+        if now.renames.deletions != self.state.renames.deletions:
+            raise _PointsRenamed("series were renamed meanwhile: repeat the command")
 
     async def _helper(self, path: str, bucket: int, node: int, offer: RemoteHistory) -> RemoteHistory:
         self._silent.add(node)

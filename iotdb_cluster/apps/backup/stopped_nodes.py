@@ -20,6 +20,7 @@ from iotdb_cluster.apps.backup.rescue.replicas import StoppedReplica, furthest_l
 from iotdb_cluster.apps.backup.rescue.scratch_store import ReplayedGroup, ScratchStore, link_files
 from iotdb_cluster.apps.backup.sources import Work
 from iotdb_cluster.apps.backup.stopped_databases import with_all_databases, with_databases_of_groups
+from iotdb_cluster.apps.copying.progress import Progress
 from iotdb_cluster.cluster.controllers.startup.group_maker import (
     BOOTSTRAP_ID,
     store_directory,
@@ -266,6 +267,9 @@ class StoppedNodes:
         filled = {bucket_of(device) for run in runs for device in run.devices}
         owned = {bucket for bucket in range(BUCKETS) if self.state.group_of_bucket(path, bucket) == group}
         return {bucket: (_UNCERTAIN, 2 * (bucket in filled) + (bucket in owned)) for bucket in filled | owned}
+
+    def read_whole[T](self, read: Callable[[], T], progress: Progress) -> T:
+        return read()
 
     def lost_to_drops(self) -> set[str]:
         return set()

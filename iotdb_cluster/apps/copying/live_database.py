@@ -37,8 +37,10 @@ class LiveDatabase:
     Points are read and written as by any client, so continuous queries, TTLs and moves treat them as usual.
     """
 
-    def __init__(self, calls: ClusterCalls, path: str) -> None:
+    def __init__(self, calls: ClusterCalls, path: str, revision: int = 0) -> None:
+        """A rename passes its `revision`, under which the watched writes are made."""
         self.path = path
+        self._revision = revision
         self._calls = calls
         self._reads = DeviceCalls(calls.logins)
         self._writes = RowCalls(calls.logins, repeatable=True)
@@ -127,7 +129,7 @@ class LiveDatabase:
             yield from map(rows_in, blocks)
 
     def watched_writer(self, missing_of: Callable[[DeviceRows], DeviceRows]) -> WatchedWriter:
-        return WatchedWriter(self._calls, self.path, missing_of)
+        return WatchedWriter(self._calls, self.path, missing_of, self._revision)
 
     def write(self, rows: DeviceRows) -> int:
         """Write rows, and return how many points the cluster has refused as expired. Any other refusal is raised."""

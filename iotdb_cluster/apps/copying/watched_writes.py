@@ -27,9 +27,18 @@ class WrittenMeanwhile(CommandRefused):
     """A change was refused, because its series were written or changed since they were read."""
 
 
+class DeletedMeanwhile(CommandRefused):
+    """A rename's change was refused, because some of the points or series that it has read may be deleted by now."""
+
+
 def send_step(calls: ClusterCalls, request: RenameRequest) -> RenameResponse:
-    """Send a request. Raises `WrittenMeanwhile` if a data group has refused it because of its watch."""
+    """Send a request. Raises `WrittenMeanwhile` if a data group has refused it because of its watch.
+
+    Raises `DeletedMeanwhile` if its revision is outdated.
+    """
     response = decode_message(RenameResponse, calls.call("renameStep", encode_record(request)))
+    if response.is_outdated:
+        raise DeletedMeanwhile(response.refusal)
     if response.refusal:
         raise WrittenMeanwhile(response.refusal)
     return response
@@ -43,6 +52,8 @@ class WatchedWriter:
     database: str
     missing_of: Callable[[DeviceRows], DeviceRows]
     """Reads the database with strong consistency, and returns those of the given points that it lacks."""
+    revision: int = 0
+    """The revision of the rename that has read the points, or 0 for a merge."""
 
     def write(self, rows: DeviceRows) -> list[DeviceRows]:
         """Write those of the points that are still missing. Return the blocks of which some rows had expired."""
@@ -63,10 +74,9 @@ class WatchedWriter:
             send_step(self.calls, RenameRequest(RenameAction.END, self.database, token=token))
             return []
         block = encode_plan(BlockPlan(self.database, block_in_form_of(missing)))
+        write = RenameRequest(RenameAction.WRITE, self.database, token=token, plans=(block,), revision=self.revision)
         try:
-            response = send_step(
-                self.calls, RenameRequest(RenameAction.WRITE, self.database, token=token, plans=(block,))
-            )
+            response = send_step(self.calls, write)
         except WrittenMeanwhile as refusal:
             if attempts == 1:
                 raise CommandRefused(

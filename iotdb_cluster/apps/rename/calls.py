@@ -39,12 +39,14 @@ class RenameCalls:
         self._calls = calls
         self.devices = DeviceCalls(calls.logins)
         self.pause = calls.pause
+        self.revision = 0
+        """The revision of the rename under which points are read now (`record.py`)."""
 
     def state(self) -> MetaState:
         return state_of(self._calls)
 
     def database(self, path: str) -> LiveDatabase:
-        return LiveDatabase(self._calls, path)
+        return LiveDatabase(self._calls, path, self.revision)
 
     def execute(self, statement: str) -> None:
         SqlCalls(self._calls.logins, CALL_TIMEOUT_MS).start(statement, 1, is_query=False, repeatable=True)

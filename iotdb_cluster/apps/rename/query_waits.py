@@ -14,8 +14,8 @@ from iotdb_cluster.sql.names import current_path_text, name_text
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.ttl_rules import expired_for
 
-_WAIT_S = 300
-_POLL_S = 0.5
+WAIT_S = 300
+POLL_S = 0.5
 
 
 class QueryWaits:
@@ -90,15 +90,15 @@ class QueryWaits:
     def _require(self, awaited: Callable[[], list[str]]) -> None:
         if names := self._wait_for(awaited):
             raise CommandRefused(
-                f"the continuous query {names[0]} has made no progress for {_WAIT_S} s, so the old path was not "
+                f"the continuous query {names[0]} has made no progress for {WAIT_S} s, so the old path was not "
                 "deleted completely. Look at SHOW CQS, and repeat the command when the query has caught up"
             )
 
     def _wait_for(self, awaited: Callable[[], list[str]]) -> list[str]:
         """Wait until `awaited` names no query, or the time is over. Return its last result."""
-        for _ in range(round(_WAIT_S / _POLL_S)):
+        for _ in range(round(WAIT_S / POLL_S)):
             if not (names := awaited()):
                 break
             self._progress.begin(f"waiting for the continuous query {names[0]}", 0)
-            self._calls.pause(_POLL_S)
+            self._calls.pause(POLL_S)
         return names

@@ -7,6 +7,9 @@
 2. The old series are deleted, stage by stage. The raw series come first, or a query would compute their results again.
    Each stage is compared once more under a watch, so the data group refuses the deletion if anything was written since.
 3. What belonged to the old path is removed: its TTLs and its emptied databases.
+
+The cluster has a record of the rename from the first step to the last (`record.py`). A DELETE of its points in between
+outdates what the command has read, so the command begins again with a new plan.
 """
 
 from collections.abc import Sequence
@@ -15,12 +18,13 @@ from datetime import UTC
 from itertools import groupby
 
 from iotdb_cluster.apps.copying.progress import Progress
-from iotdb_cluster.apps.copying.watched_writes import WrittenMeanwhile
+from iotdb_cluster.apps.copying.watched_writes import DeletedMeanwhile, WrittenMeanwhile
 from iotdb_cluster.apps.rename.calls import RenameCalls
 from iotdb_cluster.apps.rename.copied_results import mark_copies, remove_marks
 from iotdb_cluster.apps.rename.copying import Comparison, PointCopier
 from iotdb_cluster.apps.rename.plan import RenamePlan
 from iotdb_cluster.apps.rename.query_waits import QueryWaits
+from iotdb_cluster.apps.rename.record import RenameRecord
 from iotdb_cluster.apps.rename.retention import record_missing_points, ttl_text
 from iotdb_cluster.apps.rename.stages import PENDING_ALIAS, SeriesPair, Stage, paths_down_to
 from iotdb_cluster.errors import CommandRefused
@@ -35,6 +39,8 @@ from iotdb_cluster.types.schema import Measurement
 _RAW_ATTEMPTS = 2
 """How often the raw series are compared. The second time is for a collector that has only sent its last buffer."""
 _RESULT_ATTEMPTS = 10
+_RUN_ATTEMPTS = 20
+"""How often the command begins, if DELETEs of its points keep coming."""
 
 
 class StillWritten(CommandRefused):
@@ -47,12 +53,16 @@ class Renaming:
     def __init__(self, calls: RenameCalls, old: str, new: str, progress: Progress) -> None:
         self._calls = calls
         self._progress = progress
+        self._record = RenameRecord(calls, old, new, progress)
+        self._record.finish_if_empty()
         self.plan = RenamePlan(calls, old, new)
         self.points = {stage.query: self._copier(stage.pairs).count() for stage in self.plan.stages}
         """The number of points of each stage at the start, by its query."""
         self._queries = QueryWaits(calls, self.plan, progress)
         self._kept_from: dict[str, int] = {}
         """By query: the first window for which the new path has kept a result that differs from the old one."""
+        self._write_count = 0
+        """How many pages of points this run has found to be incomplete at the new path."""
 
     def find_conflicts(self) -> list[str]:
         """Compare the raw series with the new ones that exist, and return a refusal if any values differ."""
@@ -70,7 +80,32 @@ class Renaming:
 
         Raises `StillWritten` if the old path is in use.
         """
+        roots: list[str] = []
+        for attempts_left in reversed(range(_RUN_ATTEMPTS)):
+            roots += [root for stage in self.plan.stages for root in stage.roots]
+            try:
+                self._move_series()
+                break
+            except DeletedMeanwhile as refusal:
+                if not attempts_left:
+                    raise CommandRefused(
+                        "the rename is unfinished, because its points were deleted again and again while it ran. "
+                        "Pause the program that deletes them, and repeat the command"
+                    ) from refusal
+                self._plan_again()
+        self._clean_up(roots)
+        self._record.finish()
+        return list(self._queries.clear_false_losses(self._kept_from))
+
+    def _plan_again(self) -> None:
+        self._record.wait_for_deletes()
+        self.plan = RenamePlan(self._calls, self.plan.old, self.plan.new)
+        if self.plan.refusals:
+            raise CommandRefused(f"the rename is unfinished: {self.plan.refusals[0]}")
+
+    def _move_series(self) -> None:
         first_plan = self.plan
+        self._record.enter(first_plan)
         self._create_databases()
         # Another database refuses points that are kept only for a query. So the copied results must count them.
         self._queries.until_expired_points_are_read(first_plan.databases_left)
@@ -83,8 +118,6 @@ class Renaming:
         if first_plan.stages and not first_plan.stages[0].query:
             self._delete_raw(first_plan.stages[0])
         self._delete_results()
-        self._clean_up([root for stage in first_plan.stages for root in stage.roots])
-        return list(self._queries.clear_false_losses(self._kept_from))
 
     def _copier(self, pairs: Sequence[SeriesPair]) -> PointCopier:
         return PointCopier(self._calls, pairs, self.plan.database_of, self._progress.advance)
@@ -147,8 +180,13 @@ class Renaming:
         copier = self._copier(stage.pairs)
         if restores_results and stage.query:
             copier.replaced_before = mark_copies(self._calls, stage)
+
+        def before_write() -> None:
+            self._write_count += 1
+            record()
+
         record()
-        comparison = copier.copy(record)
+        comparison = copier.copy(before_write)
         if comparison.different and not stage.query:
             raise CommandRefused(f"{self._conflict_text(comparison, stage.pairs)}. The old series were not deleted")
         return comparison
@@ -165,10 +203,16 @@ class Renaming:
                 f"{count}: at {when}, {old} has {old_value!r}, which the type DOUBLE of {new} would round. First give "
                 'both series the type INT64: see "Change a type" in docs/corrections.md'
             )
+        remedy = f"First delete the wrong values, as with DELETE FROM {old}"
+        if self._record.exists:
+            # Now a DELETE must name both paths.
+            remedy = (
+                "First give both paths the right values, with INSERT or SELECT INTO. Or delete both values, as with "
+                f"DELETE FROM {old}, {new}"
+            )
         return (
             f"{count}, because both paths have a value at the same time: at {when}, {old} has "
-            f"{_value_text(old_value)}, and {new} has {_value_text(new_value)}. First delete the wrong values, as with "
-            f"DELETE FROM {old} WHERE time = {when}"
+            f"{_value_text(old_value)}, and {new} has {_value_text(new_value)}. {remedy} WHERE time = {when}"
         )
 
     # -- deleting ------------------------------------------------------------------------------------------------------
@@ -196,6 +240,7 @@ class Renaming:
                 raise self._still_written(f"{current_path_text(stage.pairs[0].old_path)} was created again")
             if self.plan.refusals:
                 raise CommandRefused(f"the old results were not deleted: {self.plan.refusals[0]}")
+            self._record.enter(self.plan)
             self._create_databases()
             try:
                 self._compare_and_delete(stage)
@@ -215,12 +260,20 @@ class Renaming:
             present = calls.series_below(*stage.roots)
             if changed := [path for path, schema in present.items() if schema != planned.get(path)]:
                 raise WrittenMeanwhile(f"{current_path_text(changed[0])} was created or changed")
+            write_count = self._write_count
             comparison = self._copy(stage, "checking")
+            if not stage.query and self._write_count > write_count:
+                # Only the old path may have the results of these late points. If they were copied after the raw series
+                # are gone, a DELETE in between would find nothing to remove, and they would outlast it.
+                for results in plan.stages[1:]:
+                    self._copy(results, "checking")
             self._kept_from[stage.query] = comparison.first_difference
             if comparison.has_expired_points:
                 self._queries.until_expired_points_are_read(list(roots))
             for database, token in tokens.items():
-                calls.step(RenameRequest(RenameAction.DELETE, database, roots[database], token))
+                calls.step(
+                    RenameRequest(RenameAction.DELETE, database, roots[database], token, revision=calls.revision)
+                )
 
     def _stop_opposite_rename(self) -> None:
         """End the watches on the new path. Otherwise a rename from there to the old path could delete it meanwhile."""

@@ -22,6 +22,7 @@ from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
 from iotdb_cluster.cluster.metagroup.membership.replacements import ReplacementStep
 from iotdb_cluster.cluster.metagroup.membership.takeovers import Takeover
 from iotdb_cluster.cluster.metagroup.membership.zones import NodeZone
+from iotdb_cluster.cluster.metagroup.renames import RenameChange, read_rename_change
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.incarnations import named_incarnations
 from iotdb_cluster.protocol.payloads.moves import Intent, Progress, read_meta_step
@@ -138,6 +139,7 @@ MetaChange = (
     | UnknownFound
     | JobStep
     | PipeStep
+    | RenameChange
     | TimeBase
     | HistoryOrder
     | DatabasePlan
@@ -212,5 +214,7 @@ def decode_change(kind: int, body: bytes) -> MetaChange | None:
             return read_all(partial(read_record, ReplacementStep), "REPLACEMENT", body)
         case EntryKind.TAKEOVER:
             return read_all(partial(read_record, Takeover), "TAKEOVER", body)
+        case EntryKind.RENAME:
+            return read_all(read_rename_change, "RENAME", body)
         case _:
             raise MalformedInput(f"the meta group has no entry of kind {kind}")

@@ -280,6 +280,7 @@ _OWN_KINDS = frozenset(
         EntryKind.REPLACEMENT,
         EntryKind.HISTORY_ORDER,
         EntryKind.TAG_KEY_CHANGES,
+        EntryKind.RENAME,
     }
 )
 

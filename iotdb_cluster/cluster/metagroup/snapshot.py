@@ -23,6 +23,7 @@ from iotdb_cluster.cluster.metagroup.entries import HistoryOrder
 from iotdb_cluster.cluster.metagroup.jobs import Jobs
 from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap, read_precision
 from iotdb_cluster.cluster.metagroup.membership.zones import Zones
+from iotdb_cluster.cluster.metagroup.renames import Renames
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import MalformedInput, UnknownVersion
 from iotdb_cluster.protocol.payloads.moves import encode_book, encode_slots, read_book, read_slots
@@ -67,6 +68,7 @@ PIPE_NOTES_SECTION = "pipe notes"
 LOST_FILES_SECTION = "lost files"
 NAMED_DELETES_SECTION = "named deletes"
 TIME_BASE_SECTION = "time base"
+RENAMES_SECTION = "renames"
 NEWCOMERS_SECTION = "newcomers"
 
 _POSITION = struct.Struct(">qq")
@@ -130,6 +132,7 @@ def encode_state(state: MetaState) -> bytes:
         UNKNOWN_DATABASES_SECTION: state.unknown_databases != UnknownDatabases() and state.unknown_databases.encode(),
         MOVED_BUCKETS_SECTION: bool(state.moved_buckets) and encode_slots(state.moved_buckets),
         TAG_KEYS_SECTION: bool(state.tag_keys.entries) and state.tag_keys.encode(),
+        RENAMES_SECTION: state.renames != Renames() and encode_record(state.renames),
         PRECISION_SECTION: state.precision is not Precision.MS and text(state.precision),
     }
     parts = [
@@ -212,6 +215,8 @@ def _with_section(state: MetaState, name: str, data: bytes) -> MetaState:
         return replace(state, replacements=replace(state.replacements, unconfirmed=unconfirmed))
     if name == HISTORY_ORDER_SECTION:
         return replace(state, orders_earlier_history=read_all(partial(read_record, HistoryOrder), name, data).is_wanted)
+    if name == RENAMES_SECTION:
+        return replace(state, renames=read_all(partial(read_record, Renames), name, data))
     if name == TAG_KEYS_SECTION:
         return replace(state, tag_keys=TagKeys.decode(data))
     if name == PRECISION_SECTION and state.bootstrap is not None:

@@ -76,6 +76,7 @@ from iotdb_cluster.cluster.metagroup.membership.moves import after_intent, after
 from iotdb_cluster.cluster.metagroup.membership.replacements import ReplacementStep
 from iotdb_cluster.cluster.metagroup.membership.takeovers import Takeover, is_awaiting_takeover
 from iotdb_cluster.cluster.metagroup.membership.zones import NodeZone, Zones
+from iotdb_cluster.cluster.metagroup.renames import RenameChange, Renames
 from iotdb_cluster.errors import (
     ChangeRunning,
     MalformedInput,
@@ -155,6 +156,7 @@ class MetaState:
     """
     jobs: Jobs = field(default_factory=Jobs)
     pipes: Pipes = field(default_factory=Pipes)
+    renames: Renames = field(default_factory=Renames)
     zones: Zones = field(default_factory=Zones)
     replacements: Replacements = field(default_factory=Replacements)
     newcomers: frozenset[NodeId] = frozenset()
@@ -397,6 +399,9 @@ class MetaState:
             return self._after_query_step(change)
         if isinstance(change, PipeStep):
             return self._after_pipe_step(change)
+        if isinstance(change, RenameChange):
+            self.require(Feature.RECORDED_RENAMES)
+            return replace(self, renames=self.renames.after(change))
         match change:
             case AccountChange():
                 return replace(self, accounts=self.accounts.after(change))
@@ -744,6 +749,7 @@ class MetaState:
             continuous_queries=self.continuous_queries.without(path),
             placement=self.placement.without(path),
             tag_keys=self.tag_keys.without(path),
+            renames=self.renames.without_database(path),
         )
 
     def with_ttl(self, path: str, ttl_ms: int | None) -> MetaState:

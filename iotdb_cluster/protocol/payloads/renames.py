@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated
 
+from iotdb_cluster.types.path_pairs import PathPair
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 
@@ -15,9 +16,9 @@ class RenameAction(IntEnum):
     WATCH = 1
     """Begin a watch on `paths` from the time `first` to `last`, and return its `token`."""
     WRITE = 2
-    """Write the block in `plans` under the watch `token`, and end the watch."""
+    """Write the block in `plans` under the watch `token`, and end the watch. A rename adds its `revision`."""
     DELETE = 3
-    """Delete the series at and below `paths` under the watch `token`."""
+    """Delete the series at and below `paths` under the watch `token`, if `revision` is current."""
     END = 4
     """End the watch `token`."""
     CHANGE_PROPERTIES = 5
@@ -33,6 +34,15 @@ class RenameAction(IntEnum):
     """
     RECORD_EXPIRY = 9
     """Record in the meta log how far the points of all databases have expired."""
+    BEGIN = 10
+    """Record that the rename from the first of `paths` to the second is unfinished, and covers `pairs`.
+
+    With a `rename_id`, only that rename is continued. Returns its `rename_id`, and its `revision` unless it is held.
+    """
+    FINISH = 11
+    """Record that the rename `rename_id` has ended."""
+    LIST_OWED_DELETES = 12
+    """Return the `names` of continuous queries, and the `pipes`, that have yet to follow a DELETE of `pairs`."""
 
 
 @dataclass(frozen=True)
@@ -46,6 +56,10 @@ class RenameRequest:
     is_exclusive: Annotated[bool, 7] = False
     """True if a new watch ends all others on its series."""
     plans: Annotated[tuple[bytes, ...], 8] = ()
+    pairs: Annotated[tuple[PathPair, ...], 9] = ()
+    rename_id: Annotated[int, 10] = 0
+    revision: Annotated[int, 11] = 0
+    """The revision of the rename (`cluster/metagroup/renames.py`) under which the command has read the points."""
 
 
 @dataclass(frozen=True)
@@ -57,3 +71,10 @@ class RenameResponse:
     names: Annotated[tuple[str, ...], 4] = ()
     has_expired_rows: Annotated[bool, 5] = False
     """True if some rows were not written, because they have expired."""
+    rename_id: Annotated[int, 6] = 0
+    revision: Annotated[int, 7] = 0
+    is_outdated: Annotated[bool, 8] = False
+    """True with a `refusal` if the revision of the request is no longer current."""
+    pipes: Annotated[tuple[str, ...], 9] = ()
+    idle_pipes: Annotated[tuple[str, ...], 10] = ()
+    """Those of `pipes` that have no sender now."""

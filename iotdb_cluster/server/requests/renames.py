@@ -1,12 +1,12 @@
 """Carries out the steps of `iotdb-cluster rename` that no statement offers (`apps/rename` has the whole procedure).
 
-Each step may be repeated, also at another node: the only state between two steps is a watch in the data groups.
+Each step may be repeated, also at another node: the only state between two steps is in the meta log and in the watches
+of the data groups.
 """
 
 from collections.abc import Iterator, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
-from functools import partial
 from typing import assert_never
 
 import numpy as np
@@ -17,6 +17,7 @@ from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingW
 from iotdb_cluster.cluster.metagroup.databases.incarnations import Dropped
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import PointsChanged
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
+from iotdb_cluster.cluster.metagroup.renames import OldSeriesCopied, RenameBegun, RenameEnded
 from iotdb_cluster.errors import (
     ChangeRunning,
     MalformedInput,
@@ -35,7 +36,8 @@ from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.audit import audited
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock
-from iotdb_cluster.server.requests.lost_files import report_changes
+from iotdb_cluster.server.requests.owed_deletes import find_owed_deletes, report_all_changes
+from iotdb_cluster.server.requests.rename_records import end_if_emptied, enter_change, fresh_renames
 from iotdb_cluster.server.requests.sessions import Session
 from iotdb_cluster.server.requests.ttl_changes import TtlChanges
 from iotdb_cluster.server.requests.watches import DatabaseWatch
@@ -43,9 +45,11 @@ from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.storage.columns.blocks import DeviceRows, rows_of
 from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.buckets import buckets_of
+from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.incarnations import OLD_INCARNATION
 from iotdb_cluster.types.paths import check_database, check_device, check_series, is_prefix
+from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.plans import (
     BlockPlan,
     ChangePropertiesPlan,
@@ -82,7 +86,8 @@ class RenameStep:
                 return await self._execute() or RenameResponse()
         except ChangeRunning as refusal:
             # As an error, it would make the client repeat the call, although only a new watch can help.
-            return RenameResponse(refusal=refusal.message)
+            is_outdated = bool(request.revision) and not (await fresh_renames(node)).is_current(request.revision)
+            return RenameResponse(refusal=refusal.message, is_outdated=is_outdated)
 
     async def _execute(self) -> RenameResponse | None:
         node, request = self._node, self._request
@@ -98,9 +103,7 @@ class RenameStep:
             case RenameAction.WRITE:
                 return await self._write()
             case RenameAction.DELETE:
-                watch = self._watch()
-                plans = [watch.region_plan(DeleteTimeseriesPlan(path, watch=watch.token)) for path in request.paths]
-                await watch.send_all(plans, PathNotFound)
+                await self._delete()
             case RenameAction.END:
                 await self._watch().end()
             case RenameAction.CHANGE_PROPERTIES:
@@ -118,6 +121,14 @@ class RenameStep:
                 return RenameResponse(names=await self._busy_queries())
             case RenameAction.RECORD_EXPIRY:
                 await self._writes.databases.record_expiry(node.context.write_deadline())
+            case RenameAction.BEGIN:
+                return await self._begin()
+            case RenameAction.FINISH:
+                await enter_change(node, RenameEnded(request.rename_id))
+            case RenameAction.LIST_OWED_DELETES:
+                renames = node.cluster.ready_state().renames.unfinished
+                recorded = [pair for rename in renames if rename.id == request.rename_id for pair in rename.pairs]
+                return await find_owed_deletes(node, [*recorded, *request.pairs])
             case _:
                 assert_never(request.action)
         return None
@@ -125,12 +136,36 @@ class RenameStep:
     def _strong_reads(self) -> QueryContext:
         return QueryContext(0, self._node.context.clock, self._node.context.settings, CONSISTENCY_STRONG)
 
+    async def _begin(self) -> RenameResponse:
+        node, request = self._node, self._request
+        if len(request.paths) != 2:
+            raise MalformedInput("a rename begins with its old and its new path")
+        old, new = request.paths
+        begun = RenameBegun(old, new, node.context.clock.wall_ns() // 1_000_000, request.pairs, request.rename_id)
+        renames = node.cluster.ready_state().renames
+        # A command that waits for a DELETE asks again and again, which must not fill the log.
+        if renames.after(begun) != renames:
+            await enter_change(node, begun)
+            renames = await fresh_renames(node)
+        rename = renames.named(old, new)
+        if rename is None or request.rename_id not in (0, rename.id):
+            return RenameResponse()
+        return RenameResponse(rename_id=rename.id, revision=0 if rename.holds else rename.revision)
+
+    async def _delete(self) -> None:
+        node, request = self._node, self._request
+        node.cluster.ready_state().require(Feature.RECORDED_RENAMES)
+        watch = self._watch()
+        others = [one for one in node.cluster.ready_state().renames.unfinished if one.revision != request.revision]
+        await enter_change(node, OldSeriesCopied(request.revision))
+        plans = [watch.region_plan(DeleteTimeseriesPlan(path, watch=watch.token)) for path in request.paths]
+        await watch.send_all(plans, PathNotFound)
+        for rename in others:
+            await end_if_emptied(node, rename, [*request.paths, *(path + BELOW for path in request.paths)])
+
     async def _busy_queries(self) -> tuple[str, ...]:
-        node, deadline = self._node, self._node.context.write_deadline()
-        for database in sorted(set(self._request.paths) & set(node.cluster.ready_state().databases)):
-            report = partial(report_changes, node, self._strong_reads(), database, deadline, starts_recording=False)
-            await node.group_client.retry_while_moving(report, deadline)
-        await node.cluster.catch_up(deadline)
+        node = self._node
+        await report_all_changes(node, self._request.paths)
         queries = node.cluster.ready_state().continuous_queries
         pending = PendingWindows(queries, node.precision, node.now())
         return tuple(query.name for query in queries.queries if pending.is_behind(query))
@@ -167,6 +202,9 @@ class RenameStep:
             watch.region_plan(WatchedBlockPlan(watch.database, part, watch.token), part.devices[0]) for part in parts
         ]
         async with watch.ending():
+            if self._request.revision:
+                # The watch began before this check. So a DELETE that holds the rename afterwards ends the watch.
+                self._node.cluster.ready_state().renames.check_current(self._request.revision)
             outcomes = await gather([watch.send_all([plan], RowsNotWritten) for plan in plans])
         expired = [rows for part, errors in zip(parts, outcomes, strict=True) for rows in _expired_rows(part, errors)]
         if expired:
