@@ -34,8 +34,9 @@ OTHER_SECRET = (
 
 OWNER_SECRET_NEEDED = (
     "root has a password, so this node serves only callers that know its secret. Run the command as the Linux user of "
-    "the node, or set IOTDB_CLUSTER_SECRET_FILE to that user's ~/.local/state/iotdb-cluster/owner-secret. Nodes of "
-    "different Linux users need a common cluster_secret (see 'Other Linux users' in docs/security.md)"
+    "the node and with its configuration, or set IOTDB_CLUSTER_SECRET_FILE to the file that owner-secret-path in its "
+    "data directory names. Nodes of different Linux users need a common cluster_secret (see 'Other Linux users' in "
+    "docs/security.md)"
 )
 
 MIXED_WITH_FORMAT_1 = (

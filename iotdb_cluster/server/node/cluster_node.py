@@ -145,11 +145,15 @@ class ClusterNode:
         """Returns the child processes that keep failing. `NodeProcess`, which runs them, sets this function."""
         self.has_gateway: Callable[[], bool] = lambda: False
         """Returns True while the HTTP gateway is serving. `NodeProcess` sets this function."""
+        self.gateway_url: Callable[[], str] = str
+        """Returns the URL of the HTTP gateway, if there is one. `NodeProcess` sets this function."""
         self.watch_name: Callable[[str], str | None] = lambda name: None
         """Describes a slow or failed DNS look-up of a host name.
 
         `NodeProcess`, which has a real resolver, sets this function.
         """
+        self.on_start_known: Callable[[], None] | None = None
+        """Runs in the background once the cluster has accepted this start. `NodeProcess` may set this function."""
         self._end: Pending[None] = Pending()
         self._confirmations = Confirmations(self.context, self.cluster)
         self._examiner = ClusterExaminer(self.context, self.cluster, self.report)
@@ -271,6 +275,7 @@ class ClusterNode:
             undecided_disputes=self._controllers.repairs.history.undecided_disputes,
             failing_processes=self.failing_processes(),
             has_gateway=self.has_gateway(),
+            gateway_url=self.gateway_url(),
             refused_write_age_s=self._refusals.latest_age_s(self.context.clock.wall_ns() // 1_000_000),
         )
 
@@ -525,6 +530,8 @@ class ClusterNode:
             self._identity.acknowledge_start(start)
             if start == self.identity.start:
                 log.info("start_known", count=start.count)
+                if self.on_start_known is not None:
+                    self.context.submit(self.on_start_known)
                 # The accounts are now at least as new as this start.
                 if warning := default_password_warning(self._settings):
                     self.context.submit(partial(self._warn_of_default_password, after.accounts.main_secret, warning))

@@ -64,7 +64,7 @@ from iotdb_cluster.system.large_queries import LargeQueries
 from iotdb_cluster.system.machine_memory import read_memory
 from iotdb_cluster.system.new_files import close_to_others, make_private_directory
 from iotdb_cluster.system.open_files import allow_open_files
-from iotdb_cluster.system.owner_secret import provide_owner_secret
+from iotdb_cluster.system.owner_secret import provide_owner_secret, record_owner_secret
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.helpers.name_caches import forget_names
@@ -125,7 +125,7 @@ class NodeProcess:
         self._client_tls = Tls.in_mode(settings.client_tls, own, verifies_callers=settings.tls_client_certificates)
         _keep_others_out(Path(settings.data_dir))
         self._disk = RealDisk(Path(settings.data_dir))
-        self._owner_secret = b"" if settings.cluster_secret else _owner_secret(Path(settings.data_dir))
+        self._owner_secret, self._owner_secret_file = _owner_secret(settings)
         limits = Limits(frame_bytes=settings.frame_max_mb * MIB, elements=settings.element_max_count)
         codec = node_codec(limits)
         draw = random.Random().randint  # seeded by the system, so that nodes draw different numbers
@@ -190,6 +190,8 @@ class NodeProcess:
         settings = self._settings
         context = self._node.context
         context.owner_secret = self._owner_secret
+        if file := self._owner_secret_file:
+            self._node.on_start_known = lambda: _record_owner_secret(Path(settings.data_dir), file)
         context.large_queries = LargeQueries(read_memory)
         context.admission = Admission(
             budget_bytes=settings.request_memory_limit_mb * MIB,
@@ -201,6 +203,7 @@ class NodeProcess:
         context.runtime.after_turns(keeper.after_turn)
         self._node.introductions.seen_members = lambda: self._seen.nodes
         self._node.failing_processes = self._failing_processes
+        self._node.gateway_url = lambda: self._gateway.url if self._gateway is not None else ""
         self._node.has_gateway = lambda: self._gateway is not None and self._gateway.is_serving
         self._node.watch_name = lambda name: host_name(name).watch()
 
@@ -378,17 +381,29 @@ def _keep_others_out(directory: Path) -> None:
         log.warning("data_directory_not_private", why=str(error), remedy="as its owner, run chmod o= on the directory")
 
 
-def _owner_secret(directory: Path) -> bytes:
-    """Return the secret of this Linux user's nodes. If it cannot be stored, return one that nobody else knows."""
+def _owner_secret(settings: Settings) -> tuple[bytes, Path | None]:
+    """Return the secret of this Linux user's nodes, and its file. The secret is empty if there is a `cluster_secret`.
+
+    If it cannot be stored, return one that nobody else knows.
+    """
+    if settings.cluster_secret:
+        return b"", None
     try:
-        secret, file = provide_owner_secret(directory)
-        log.info("owner_secret_used", file=str(file))
+        secret, file = provide_owner_secret(Path(settings.data_dir))
     except (OSError, ValueError) as error:
-        secret = new_secret()
         log.warning(
             "owner_secret_not_stored", why=str(error), remedy="remove the cause and restart, or set cluster_secret"
         )
-    return secret.encode()
+        return new_secret().encode(), None
+    log.info("owner_secret_used", file=str(file))
+    return secret.encode(), file
+
+
+def _record_owner_secret(directory: Path, file: Path) -> None:
+    try:
+        record_owner_secret(directory, file)
+    except OSError as error:
+        log.warning("owner_secret_not_recorded", why=str(error), remedy="remove the cause and restart")
 
 
 def run_node(

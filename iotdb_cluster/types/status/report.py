@@ -611,6 +611,8 @@ class Report:
     """
     has_gateway: bool | None = None
     """True while the HTTP gateway beside the node serves."""
+    gateway_url: str = ""
+    """The URL at which a browser reaches that gateway. It is empty without one, and from nodes of 0.13.0."""
     copy_floor_bytes: int = 0
     """The free disk space that a copy of files must leave.
 

@@ -23,7 +23,7 @@ from iotdb_cluster.protocol.rpc import nodes
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.protocol.wire.codec import Codec
 from iotdb_cluster.system.new_files import write_file
-from iotdb_cluster.system.owner_secret import FILE_NAME, provide_owner_secret, readable_owner_secrets
+from iotdb_cluster.system.owner_secret import FILE_NAME, RECORD_NAME, provide_owner_secret, readable_owner_secrets
 from tests.nodes.rig import new_nodes, one_node, prove, refused, running, stock, wait_for
 from tests.server.node.peers.test_transport import introduction_of
 
@@ -119,6 +119,7 @@ def test_nodes_of_one_user_stay_together_and_refuse_a_node_of_another(tmp_path, 
         set_password(second, "the next one", PASSWORD)
         second.stop()
         monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "other user"))
+        (second.directory / RECORD_NAME).unlink(missing_ok=True)
         second.start()
         connector = first._process._transport._connector
         with pytest.raises(NotAuthenticated, match="different values of cluster_secret"):
@@ -136,6 +137,7 @@ def test_a_node_of_another_user_cannot_join_until_both_have_a_cluster_secret(tmp
             new.start(joins=True)
             wait_for(lambda: new.exit_status or len(first.report().members) > 1, "the join has ended")
         assert (2, 1) == (new.exit_status, len(first.report().members))
+        assert not (new.directory / RECORD_NAME).exists(), "a start in the right environment must find the right secret"
         assert re.search("can't join: .*different Linux users.* the same cluster_secret", str(logs))
 
         # The cluster refuses it, too.
@@ -207,6 +209,25 @@ def test_without_a_writable_home_the_secret_is_in_the_data_directory(tmp_path):
         assert node.report() is None
         cluster_secrets.remember_configuration(node.settings)
         assert wait_for(node.report, "a command with the configuration is served")
+
+
+def test_later_starts_and_commands_find_the_secret_in_any_environment(tmp_path, secret_file, monkeypatch):
+    with one_node(tmp_path / "cluster", password=PASSWORD) as node:
+        wait_for((node.directory / RECORD_NAME).exists, "the node has recorded its file")
+        node.stop()
+        monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "cron"))
+        node.start()
+        assert secret_file.read_text().strip().encode() == node._process._owner_secret
+        assert not (tmp_path / "cron").exists()
+        cluster_secrets.remember_configuration(node.settings)
+        assert wait_for(node.report, "a command with the configuration is served")
+
+
+@pytest.mark.parametrize("record", [b"/on/another/machine/owner-secret\n", b"", b"\0\xff"])
+def test_a_record_that_leads_nowhere_does_not_keep_a_node_from_its_secret(tmp_path, secret_file, record):
+    (tmp_path / RECORD_NAME).write_bytes(record)
+    assert secret_file == provide_owner_secret(tmp_path)[1]
+    assert [secret_file.read_text().strip()] == list(readable_owner_secrets([tmp_path]))[:1]
 
 
 def test_a_command_under_sudo_looks_in_the_home_of_the_directorys_owner(tmp_path, monkeypatch):

@@ -27,6 +27,8 @@ class GatewaySupervisor(Supervisor):
         super().__init__("gateway", settings, LOG_FILE)
         self._on_address: Callable[[str], None] | None = on_address
         self._time_zone = time_zone
+        self.url = ""
+        """The gateway's URL for a browser, once it has served."""
         self.has_pg_port = False
         """True if the node has bound `pg_port`. Otherwise the gateway could send passwords to another program there."""
 
@@ -41,9 +43,10 @@ class GatewaySupervisor(Supervisor):
 
     def _on_serving(self, line: str) -> None:
         log.info("gateway_serves", address=line)
+        self.url = self._for_browsers(line)
         on_address, self._on_address = self._on_address, None
         if on_address is not None:
-            on_address(self._for_browsers(line))
+            on_address(self.url)
 
     def _for_browsers(self, url: str) -> str:
         """Return the gateway's URL for a browser. A wildcard address such as 0.0.0.0 is replaced by `local_ip`."""
