@@ -14,6 +14,7 @@ from iotdb_cluster.cluster.controllers.retention.continuous_queries import RunRe
 from iotdb_cluster.cluster.controllers.retention.pending_windows import statement_of
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
+from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import TooManySeries, TypeChanged
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, BatchTooLarge, QueryContext
@@ -119,14 +120,7 @@ class ContinuousQueryRun:
         would remove that result, because its window is empty and the DELETE has left the backlog by then. So call this
         before looking for targets and stored results: each late write is then either found or refused.
         """
-        cluster, run_index = self._node.cluster, self._rules.run_index
-        state = cluster.ready_state()
-        plans = [
-            RegionPlan(path, state.incarnation_of(path), encode_plan(RefuseEarlierRunsPlan(path, run_index)))
-            for path in state.databases
-            if overlap(self._query.writes, [path + BELOW])
-        ]
-        await to_regions(cluster, self._group_client, plans, self._node.context.write_deadline())
+        await refuse_earlier_runs(self._node, self._group_client, self._query, self._rules.run_index)
 
     async def _compute(self, pending: range) -> RunResult:
         targets = await self.targets()
@@ -254,6 +248,17 @@ class ContinuousQueryRun:
             deadline = self._node.context.write_deadline()
             with suppress(TooManySeries):
                 await self._writes.execute(PlanKind.CHANGE_PROPERTIES, plan.path, encode_plan(plan), deadline)
+
+
+async def refuse_earlier_runs(node: NodeParts, group_client: GroupClient, query: ContinuousQuery, index: int) -> None:
+    """Make the databases of a query's targets refuse the results of runs that began before an index of the meta log."""
+    state = node.cluster.ready_state()
+    plans = [
+        RegionPlan(path, state.incarnation_of(path), encode_plan(RefuseEarlierRunsPlan(path, index)))
+        for path in state.databases
+        if overlap(query.writes, [path + BELOW])
+    ]
+    await to_regions(node.cluster, group_client, plans, node.context.write_deadline())
 
 
 async def _check_before_write(node: NodeParts, query: ContinuousQuery) -> None:

@@ -45,6 +45,7 @@ class Copy(NamedTuple):
 
 def copies_of(bound: BoundQuery) -> list[Copy]:
     """Return each result column of a SELECT INTO with its target series. Raises if two columns have the same target."""
+    check_target_names(bound.query)
     found = columns_of(bound)
     if len({(copy.device, copy.measurement) for copy in found}) < len(found):
         _refuse("target paths in into clause should be different.")
@@ -71,6 +72,17 @@ def columns_of(bound: BoundQuery) -> list[Copy]:
         for scope, target in zip(bound.scopes, into, strict=True)
         for copy in _of(scope, [target], without_device, aliases)
     ]
+
+
+def check_target_names(query: Query) -> None:
+    """Refuse a target that the statement calls `time`, because its author probably wants to set the timestamps."""
+    names = [name for into in query.into for name in into.measurements]
+    aliases = [item.alias for item in query.items if item.alias is not None] if REST in names else []
+    if name := next((name for name in (*names, *aliases) if name.lower() in ("time", "timestamp")), None):
+        _refuse(
+            f"{name} cannot be a target, because each result keeps the timestamp of its row. To copy the values, leave "
+            f"{name} out of SELECT and INTO. To store the column as a series, give it another name"
+        )
 
 
 def has_one_template(query: Query) -> bool:

@@ -18,7 +18,7 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
 )
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.errors import ChangeRunning, MetadataRefused, NoLeader, OutcomeUnknown, PathNotFound
+from iotdb_cluster.errors import ChangeRunning, MetadataRefused, NoLeader, OutcomeUnknown, PathNotFound, RequestError
 from iotdb_cluster.server.query.answer import Answer, Cell, table_answer
 from iotdb_cluster.server.query.doubts import warn_or_refuse
 from iotdb_cluster.server.query.functions.evaluation import needs_all_rows
@@ -30,10 +30,10 @@ from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpiries
 from iotdb_cluster.server.requests.continuous.parts import RULES, check_items, patterns_of
 from iotdb_cluster.server.requests.continuous.reach import reach_of
-from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
+from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun, refuse_earlier_runs
 from iotdb_cluster.server.requests.continuous.targets import SharedTarget, warnings_of
 from iotdb_cluster.server.requests.dependant_names import USE_CQ, may_list, names_text
-from iotdb_cluster.server.requests.into.targets import target_patterns
+from iotdb_cluster.server.requests.into.targets import check_target_names, target_patterns
 from iotdb_cluster.server.requests.permissions import INSERT_TIMESERIES, MAINTAIN, READ_TIMESERIES, Permissions
 from iotdb_cluster.server.requests.sessions import Session
 from iotdb_cluster.server.requests.statements.short_ttls import TtlFit
@@ -92,8 +92,7 @@ class ContinuousQueryChanges:
                 return await self._create(statement)
             case DropContinuousQuery(name):
                 # Raised here, a refusal has the code that clients of IoTDB know.
-                state.continuous_queries.named(name)
-                await self._enter(ContinuousQueryDropped(name))
+                await self._drop(state.continuous_queries.named(name))
                 return [_warning_of_drop(state, name, self._node.context.settings.ttl_check_interval_ms)]
             case TakeOverContinuousQuery(name):
                 query, login = state.continuous_queries.named(name), self._session.login
@@ -137,6 +136,18 @@ class ContinuousQueryChanges:
         await add_query(node, query, deadline)
         await node.cluster.catch_up(deadline)
         return [targets.describe_left_out(), *warnings, fit.warning()]
+
+    async def _drop(self, query: ContinuousQuery) -> None:
+        """Drop a query, and then keep out the results that its last run may already have sent."""
+        node = self._node
+        await self._enter(ContinuousQueryDropped(query.name))
+        try:
+            await refuse_earlier_runs(node, node.group_client, query, node.cluster.ready_state().applied)
+        except RequestError as error:
+            raise OutcomeUnknown(
+                f"{query.name} is dropped, but its last results may still arrive, because a database of these results "
+                f"has not responded ({error.message}). Wait until `status` shows no problem before you delete them"
+            ) from error
 
     def _new(self, statement: CreateContinuousQuery, created: int) -> ContinuousQuery:
         """Build the meta group's record of a new continuous query.
@@ -252,6 +263,7 @@ def _check_body(statement: CreateContinuousQuery) -> None:
     _check_count(count, PATTERNS_MAX, f"reads {count} paths")
     Binder(query, RULES, StatementCache())  # It refuses what is invalid whatever the series are.
     check_items(query)
+    check_target_names(query)
 
 
 def _check_count(count: int, limit: int, what: str) -> None:

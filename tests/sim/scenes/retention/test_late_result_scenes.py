@@ -121,6 +121,19 @@ def test_a_delayed_write_does_not_become_the_first_row_of_its_database():
     assert {} == scene.points_below("root.fine")
 
 
+@pytest.mark.parametrize("held_write", [stalled_write, delayed_write])
+@pytest.mark.parametrize("is_first", [False, True])
+def test_no_result_lands_after_the_query_is_dropped(held_write, is_first):
+    scene = QueryScene() if is_first else with_results(nodes=1)
+    scene.write("d", [scene.start + 1])
+    if is_first:
+        scene.sql(FINE)
+    with held_write(scene):
+        scene.sql("DROP CQ fine")
+        before = scene.points_below("root.fine")
+    assert before == scene.points_below("root.fine")
+
+
 def test_a_run_that_has_written_a_row_cannot_write_a_late_one_of_the_same_form():
     scene = with_results(nodes=1)
     write, writes = SelectInto.write, []
