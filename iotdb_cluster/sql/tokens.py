@@ -13,13 +13,14 @@ from iotdb_cluster.types.helpers.frozen import value
 
 _NAME = rf"{WORD}:@\#$\u2e80-\u3000"
 # A greedy group needs about 200 bytes for each repetition. So a repeated group is possessive, or has an upper bound.
+# Digits after a dot continue a path, as in `root.a.7.*` and `root.net.10.0.0.1`, so no date or real begins there.
 _CURRENT = rf"""
-      (?P<timestamp> [0-9]++ (?P<between>[-/.]) [0-9]++ (?P=between) [0-9]++
+      (?P<timestamp> (?<!\.) [0-9]++ (?P<between>[-/.]) [0-9]++ (?P=between) [0-9]++
                      (?: (?:T|\s++) [0-9]+:[0-9]+ (?: :[0-9]+ (?:\.[0-9]+)? )? (?: [+-][0-9]+:[0-9]+ | Z )? )? )
     | (?P<duration>  (?: [0-9]++ (?:mo|ms|us|ns|[ywdhms]) ){{1,{MAX_WORD_CHARACTERS}}} (?![{_NAME}]) )
-    | (?P<real>      (?: (?<![{WORD}`*]) (?: [0-9]++\.[0-9]*+ | \.[0-9]++ ) | (?<=\*) [0-9]++\.[0-9]++ )
+    | (?P<real>      (?: (?<![{WORD}`*.]) (?: [0-9]++\.[0-9]*+ | \.[0-9]++ ) | (?<=\*) [0-9]++\.[0-9]++ )
                      (?:E[+-]?[0-9]++)? (?![{WORD}])
-                   | [0-9]++E[+-]?[0-9]++ (?![{WORD}]) )
+                   | (?<!\.) [0-9]++E[+-]?[0-9]++ (?![{WORD}]) )
     | (?P<integer>   [0-9]++ (?![{_NAME}]) )
     | (?P<binary>    X'[^']*+' )
     | (?P<word>      (?! :: | [{WORD}]*+\$\{{ ) [{_NAME}]++ )
