@@ -191,6 +191,11 @@ class Query(QueryStatement):
     slips: Slips = field(default=NO_SLIPS, repr=False, compare=False)
     fill_at: Fill | None = None
     aligned: bool = True
+    keeps_missing: bool = False
+    """Whether a name without any match is null in SELECT and ORDER BY, so that the other columns keep their places.
+
+    Otherwise it gives no column, as in IoTDB. The session decides this, and not the text.
+    """
 
     @property
     def control(self) -> Expression | None:

@@ -128,7 +128,6 @@ def test_a_number_that_is_no_date_is_not_shown_as_another_day(session):
         ("SELECT *, avg_of.nothing, bearing_tmp FROM root.lab.mill", "root.lab.mill.bearing_temp"),
         ("SELECT LAST vibration, bearing_tmp FROM root.lab.mill", "root.lab.mill.bearing_temp"),
         ("SELECT avg(vibration), avg(bearing_tmp) FROM root.lab.mill ALIGN BY DEVICE", "root.lab.mill.bearing_temp"),
-        ("SELECT vibration FROM root.lab.fan, root.lab.mil", "root.lab.mill.vibration"),
         ("SELECT vibration FROM root.lab", "root.lab.**.vibration, which includes all levels below"),
     ],
 )

@@ -87,7 +87,7 @@ def test_a_delete_names_the_paths_without_a_match(unguarded, db):
 def test_an_old_script_still_deletes_the_paths_that_match(node, db):
     with Session([node.client_address], dialect="2020") as old:
         warning = warning_of(old, db, "DELETE FROM DB.line.oven.t, DB.line.pres.t")
-        assert "warning: DB.line.pres.t matches no series; try DB.line.press.t" == warning
+        assert "warning: DB.line.pres.t matches no series; SHOW TIMESERIES lists those that exist" == warning
         assert [] == list(old.query(f"SELECT t FROM {db}.line.oven"))
 
 

@@ -121,7 +121,7 @@ def _call(draw: random.Random, series: Series) -> WeightedCall:
     if function in ("time_weighted_sum", "time_in_state"):
         call = replace(call, unit=draw.choice((1, 1_000, 3_600_000)))
     if function == "increase":
-        call = replace(call, may_restart=draw.random() < 0.8)
+        call = replace(call, may_restart=(choice := draw.random()) < 0.8, accepts_restarts=choice < 0.3)
     if series.data_type in ("INT32", "DOUBLE") and draw.random() < 0.4:
         call = replace(call, bad_value=draw.randint(-3, 3))
     if function == "time_in_state":

@@ -39,10 +39,15 @@ class WeightedCall:
     state: Any = None
     may_restart: bool = True
     bad_value: int | None = None
+    accepts_restarts: bool = False
 
     @property
     def hold(self) -> int:
         return self.max_gap or DAY
+
+    @property
+    def _is_decided(self) -> bool:
+        return self.accepts_restarts or not self.may_restart
 
     def __str__(self) -> str:
         options = {
@@ -50,7 +55,7 @@ class WeightedCall:
             "max_gap": None if self.max_gap is None else f"{self.max_gap}ms",
             "method": "linear" if self.is_linear else None,
             "unit": None if self.unit == 1_000 else f"{self.unit}ms",
-            "restarts": None if self.may_restart else "false",
+            "restarts": str(self.may_restart).lower() if self._is_decided else None,
         }
         name = self.measurement
         argument = name if self.bad_value is None else f"CASE WHEN {name} != {self.bad_value} THEN {name} END"
@@ -61,6 +66,7 @@ class WeightedCall:
         """The points are sorted by time."""
         if self.function == "increase":
             points = [point for point in points if point[1] != self.bad_value]
+        left_out = doubtful_steps(points) if self.function == "increase" and not self._is_decided else set()
         low = max(0, bisect_left(points, window.start, key=lambda point: point[0]) - 1)
         high = bisect_right(points, window.end, key=lambda point: point[0])
         amount, held, has_point = 0.0, 0, False
@@ -73,7 +79,7 @@ class WeightedCall:
                 amount += (end - start) * self._mean(points[at], following, start, end)
             if self.function == "increase" and window.first <= time <= window.last:
                 has_point = True
-                if at and time - points[at - 1][0] <= (self.max_gap or math.inf):
+                if at and at not in left_out and time - points[at - 1][0] <= (self.max_gap or math.inf):
                     amount += self._rise(points[at - 1][1], value)
         if not (held or has_point):
             return None
@@ -82,12 +88,13 @@ class WeightedCall:
     def _rise(self, old: float, new: float) -> float:
         if not self.may_restart:
             return new - old
-        if 0 <= new < old and old - new > old / 10:
+        if _is_restart(old, new):
             return new
         for negative, other in ((old, new), (new, old)):
             if negative < 0 and (other > -5 * negative or (other - negative > 100 and other > negative / 100)):
                 return 0
-        return new - old
+        is_towards_zero = old < 0 and new - old > -old / 10
+        return 0 if is_towards_zero and not self._is_decided else new - old
 
     def _mean(self, point: tuple[int, Any], following: tuple[int, Any] | None, start: int, end: int) -> float:
         time, value = point
@@ -99,6 +106,37 @@ class WeightedCall:
             return float(value)
         share = (start + end - 2 * time) / 2 / (following[0] - time)
         return float(value * (1 - share) + following[1] * share)
+
+
+def _is_restart(old: float, new: float) -> bool:
+    return 0 <= new < old and old - new > old / 10
+
+
+def doubtful_steps(points: Sequence[tuple[int, Any]]) -> set[int]:
+    """The positions of the later readings of the steps that `increase` takes for bad readings."""
+    places = [at for at in range(len(points)) if not at or points[at][1] != points[at - 1][1]]
+    values = [float(points[at][1]) for at in places]
+
+    def is_large(at: int) -> bool:
+        return 20 * abs(values[at] - values[at - 1]) > abs(values[at])
+
+    def is_back(former: int, at: int) -> bool:
+        level = values[former]
+        return at < len(values) and level > 0 and level - values[at] <= level / 10 and values[at] <= 2 * level
+
+    doubtful = set()
+    for at in range(1, len(values)):
+        if not _is_restart(values[at - 1], values[at]):
+            continue
+        climbs_on = at + 1 < len(values) and values[at + 1] - values[at] >= values[at] / 2
+        if values[at] >= (values[at - 1] - values[at]) / 2 and not climbs_on:
+            doubtful.add(at)
+        if at > 1 and is_back(at - 2, at) and is_large(at - 1):
+            doubtful |= {at - 1, at}
+        back = next((later for later in (at + 1, at + 2) if is_back(at - 1, later)), None)
+        if back is not None and is_large(back):
+            doubtful.update(filter(is_large, range(at, back + 1)))
+    return {places[at] for at in doubtful}
 
 
 def agree(expected: float | None, found: float | None, error: float = 1e-9) -> bool:

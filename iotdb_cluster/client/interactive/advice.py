@@ -11,7 +11,8 @@ from iotdb_cluster.client.interactive.schema_lookup import SchemaLookup, parsed
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import RequestError, StatusError
 from iotdb_cluster.sql import statements as sql
-from iotdb_cluster.types.paths import WILDCARD, series_path
+from iotdb_cluster.types.paths import WILDCARD, series_path, split_series
+from iotdb_cluster.types.patterns import BELOW, is_wildcard
 
 MOST_CHECKED = 10
 """The most paths of a statement to look up. Each one costs a query."""
@@ -30,11 +31,22 @@ def message_with_hints(session: InternalSession, text: str, error: RequestError)
 
 def _hints_for(session: InternalSession, text: str) -> list[str]:
     schema = SchemaLookup(session)
-    patterns = _patterns_of(parsed(text, schema.rules, session))[:MOST_CHECKED]
+    statement = parsed(text, schema.rules, session)
+    patterns = _patterns_of(statement)[:MOST_CHECKED]
     # A node that has refused the statement may refuse these queries, too. The user has its error already.
     with suppress(StatusError):
+        if not isinstance(statement, sql.Show):
+            patterns = [pattern for pattern in patterns if not _may_lead_to_other_device(schema, pattern)]
         return list(dict.fromkeys(filter(None, map(schema.hint, patterns))))
     return []
+
+
+def _may_lead_to_other_device(schema: SchemaLookup, pattern: str) -> bool:
+    """Tell whether the hint for a pattern could name the series of another device, which a DELETE must not get."""
+    parent, name = split_series(pattern)
+    if not parent or not schema.count([parent + BELOW]):
+        return True
+    return not is_wildcard(name) and bool(schema.count([series_path(parent + BELOW, name)]))
 
 
 def _patterns_of(statement: sql.Statement | None) -> Sequence[str]:

@@ -1,4 +1,4 @@
-"""A random query has the same rows through every entrance for users and through REST, or those entrances refuse it."""
+"""A random query has the same rows through every entrance for users and through REST, or all of them refuse it."""
 
 import json
 from random import Random
@@ -81,7 +81,7 @@ def test_each_entrance_gives_the_same_rows_or_a_refusal(node, session, http, dat
         sql = random_query(draw, database)
         ours, of_rest = entrances.session(sql), entrances.rest(sql)
         assert [ours] * 3 == [entrances.dbapi(sql), entrances.command(sql), entrances.console(sql)], sql
-        assert ours in (None, of_rest), sql
+        assert ours == of_rest, sql
         answered += bool(ours)
-        doubted += ours is None and of_rest is not None
+        doubted += ours is None
     assert min(answered, doubted) >= 20

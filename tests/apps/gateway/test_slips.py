@@ -110,7 +110,22 @@ ORDINARY_CONDITIONS = {
 }
 ORDINARY_IN_RECORDINGS = {"time >= 2026": 4, "time > 202612": 2, "time < 20240312": 3, "time <= 1710313200": 5}
 """How many points of the recording each condition selects."""
-ORDINARY_QUERIES = ["SELECT v FROM DB.d WHERE time < now() - 6m"]
+ORDINARY_QUERIES = [
+    "SELECT v FROM DB.d WHERE time < now() - 6m",
+    "SELECT v FROM DB.d FILL(previous) ORDER BY time DESC LIMIT 2",
+    "SELECT time_weighted_sum(v) FROM DB.d WHERE time >= now() - 1d",
+    "SELECT avg(v) FROM DB.* WHERE v > 0 GROUP BY LEVEL=1",
+    "SELECT increase(v) FROM DB.d",
+]
+MISSING_SERIES = ["rec.st", "new.v", "new.*", "7.*"]
+"""Paths that match nothing, but are no mistake: a device lacks a field, or has not written yet."""
+DOUBTFUL_PATHS = {"d.V": "no device of the database has the name V; try DB.d.v", "*": "try DB.**,", "d": "try DB.d.**,"}
+DOUBTFUL_QUERIES = {
+    "SELECT v FROM DB.* WHERE v > 0": "add ALIGN BY DEVICE",
+    "SELECT sum(v * v) FROM DB.*": "add ALIGN BY DEVICE",
+    "SELECT increase(kwh) FROM DB.meter WHERE time > 2": "looks like a bad reading",
+}
+"""Each with what its message must say. `tests/nodes/queries/test_doubts.py` follows these remedies."""
 
 TTL_SLIPS = [
     Slip("31536000", "Add one of y, mo, w, d, h, s and ms", "31536000s", ALL[1:]),
@@ -209,6 +224,16 @@ def test_each_way_in_takes_the_ordinary_deletions(ways, plant):
         plant.fill()
 
 
+def test_each_way_in_tells_a_missing_series_from_a_mistake_in_a_delete(ways, plant):
+    for way in ways.for_changes():
+        for path in MISSING_SERIES:
+            assert "try" not in way.send(f"DELETE FROM {plant.path}.{path} WHERE time < now() - 30d"), (way, path)
+        for path, remedy in DOUBTFUL_PATHS.items():
+            assert filled(remedy, plant.path) in refusal_of(way, f"DELETE FROM {plant.path}.{path}"), (way, path)
+        assert "none of the devices has" in refusal_of(way, f"DELETE FROM {plant.path}.rec.* WHERE st IS NULL"), way
+    assert ALL == plant.points()
+
+
 def test_no_way_in_deletes_the_downsampled_history_along_with_old_points(ways, plant):
     run, means = ways.session.execute, f"{plant.path}_means"
     run(f"CREATE CQ slips BEGIN SELECT avg(v) INTO {means}.d(v) FROM {plant.path}.d GROUP BY(1d) END")
@@ -242,6 +267,31 @@ def test_a_doubtful_query_is_refused_except_for_the_libraries_of_iotdb(ways, pla
                 assert filled(slip.remedy) in way.send(query) or way.variant == "for charts", (way, slip)
     for way in ways.for_reads():
         assert "looks like seconds" in way.send(f"{plant.path}.d.v", int(WORDS["SECONDS"])), way
+
+
+def test_each_way_in_tells_a_missing_series_from_a_mistake_in_a_query(ways, plant):
+    def query_of(path):
+        prefix, _, name = f"{plant.path}.{path}".rpartition(".")
+        return f"SELECT {name} FROM {prefix}"
+
+    for way in ways.for_queries():
+        for path in MISSING_SERIES:
+            way.send(query_of(path))
+        for path, remedy in DOUBTFUL_PATHS.items():
+            if way.kind is ClientKind.LIBRARY:
+                way.send(query_of(path))
+            else:
+                assert filled(remedy, plant.path) in refusal_of(way, query_of(path)), (way, path)
+
+
+def test_a_doubtful_result_is_refused_except_for_the_libraries_of_iotdb(ways, plant):
+    ways.session.insert_rows([(f"{plant.path}.meter", at, ["kwh"], [kwh]) for at, kwh in enumerate((52, 53, 0, 54))])
+    for way in ways.for_queries():
+        for query, remedy in DOUBTFUL_QUERIES.items():
+            if way.kind is not ClientKind.LIBRARY:
+                assert remedy in refusal_of(way, filled(query, plant.path)), (way, query)
+            else:
+                assert remedy in way.send(filled(query, plant.path)) or way.variant == "for charts", (way, query)
 
 
 def test_each_way_in_takes_the_ordinary_queries_without_a_warning(ways, plant):

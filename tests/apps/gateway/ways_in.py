@@ -3,6 +3,7 @@
 Each function raises `Refused`, or returns the warnings that its client would see.
 """
 
+import re
 import struct
 import warnings
 from collections.abc import Callable
@@ -152,7 +153,7 @@ class WaysIn:
         return done.stderr
 
     def _generated(self, method, sql):
-        request = rig.RPC.TSExecuteStatementReq(sessionId=self.id, statement=sql, statementId=1)
+        request = rig.RPC.TSExecuteStatementReq(sessionId=self.id, statement=sql, statementId=1, fetchSize=100)
         return of_2020(getattr(self.generated, method)(request))
 
     def _rest(self, path, sql):
@@ -160,8 +161,9 @@ class WaysIn:
 
     def _panel(self, sql):
         selected, _, rest = sql.removeprefix("SELECT ").partition(" FROM ")
+        rest, *control = re.split(r" (?=GROUP BY|FILL\()", rest, maxsplit=1)
         above, _, condition = rest.partition(" WHERE ")
-        panel = {"expression": [selected], "prefixPath": [above], "condition": condition}
+        panel = {"expression": [selected], "prefixPath": [above], "condition": condition, "control": "".join(control)}
         body = {**panel, "startTime": 0, "endTime": 4_000_000_000_000}
         return of_http(self.http.post("/grafana/v1/query/expression", body, headers=UTC))
 

@@ -81,3 +81,12 @@ def test_the_advice_says_once_why_nothing_was_found(sessions, dialect, statement
 )
 def test_there_is_no_hint_without_a_reason(sessions, statement):
     assert [] == advice_on(sessions["current"], statement)
+
+
+@pytest.mark.parametrize("dialect", ["current", "2020"])
+@pytest.mark.parametrize("verb", ["DELETE FROM", "DELETE TIMESERIES"])
+@pytest.mark.parametrize("path", ["line.pres.temperature", "line.temperature"])
+def test_no_hint_proposes_another_device_to_a_delete(sessions, dialect, verb, path):
+    lines = advice_on(sessions[dialect], f"{verb} root.works.{path}")
+    assert lines
+    assert not any("try" in line for line in lines)

@@ -313,7 +313,7 @@ def test_each_class_of_a_group_is_tested_with_its_own_series(line, condition, ba
         ("SELECT count(a) FROM {0}.* WHERE {0}.d001.a = 1 GROUP BY TAGS(hall)", 203),
         ("SELECT count(a IS NULL) FROM {0}.* GROUP BY TAGS(hall)", 400),
         ("SELECT count(a * b) FROM {0}.* GROUP BY LEVEL = 1", 200),
-        ("SELECT count(a) FROM {0}.* WHERE a >= 0 GROUP BY LEVEL = 1", 200),
+        ("SELECT count(a) FROM {0}.* WHERE {0}.d001.a = 1 GROUP BY LEVEL = 1", 203),
         ("SELECT count_if(a < 9, keep >= 1) FROM {0}.* WHERE a >= 0 GROUP BY TAGS(hall)", 9),
     ],
 )

@@ -1,10 +1,13 @@
 """A statement whose result is probably wrong is refused for our own clients, and gets a warning for all others."""
 
+import time
+
 import pytest
 
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import StatusError
+from tests.random_sql.weighted_oracle import Stretch, WeightedCall
 
 HOUR_MS = 3_600_000
 
@@ -31,7 +34,7 @@ class Plant:
     def doubt(self, statement):
         """Return the refusal of a query, which must be the warning of the unguarded session, and that one's rows."""
         refusal, rows = self.refusal(statement), self.rows(statement, self.unguarded)
-        assert f"warning: {refusal}" == self._short(self.unguarded.warning)
+        assert self._short(self.unguarded.warning).startswith(f"warning: {refusal}")
         return refusal, rows
 
     def _short(self, cell):
@@ -62,11 +65,13 @@ def test_a_condition_that_all_devices_must_meet(plant):
 def test_a_condition_on_merged_devices(plant):
     plant.write("a.v", {1: 21, 2: 22})
     plant.write("b.v", {3: 30, 4: 5})
-    for device in "ab":
-        plant.rows(f"ALTER TIMESERIES DB.{device}.v ADD TAGS hall=north")
-    refusal, _ = plant.doubt("SELECT count(v) FROM DB.* WHERE v > 20 GROUP BY LEVEL=1")
-    assert "replace GROUP BY LEVEL by GROUP BY TAGS" in refusal
-    assert [("north", 3)] == plant.rows("SELECT count(v) FROM DB.* WHERE v > 20 GROUP BY TAGS(hall)")
+    for session in (plant.guarded, plant.unguarded):
+        assert [(3,)] == plant.rows("SELECT count(v) FROM DB.* WHERE v > 20 GROUP BY LEVEL=1", session)
+        assert session.warning is None
+    refusal, _ = plant.doubt("SELECT count(v) FROM DB.* WHERE v > 20 GROUP BY SESSION(9ms), LEVEL=1")
+    assert "replace GROUP BY LEVEL by" in refusal
+    sessions = plant.rows("SELECT count(v) FROM DB.* WHERE v > 20 GROUP BY SESSION(9ms) ALIGN BY DEVICE")
+    assert [(1, "DB.a", 2), (3, "DB.b", 1)] == sessions
     refusal, _ = plant.doubt("SELECT count(v) FROM DB.* GROUP BY LEVEL=2 HAVING max_value(v) > 25")
     assert "query it alone" in refusal
     assert [(2,)] == plant.rows("SELECT count(v) FROM DB.b GROUP BY LEVEL=2 HAVING max_value(v) > 25")
@@ -102,13 +107,20 @@ def test_a_continuous_query_that_mixes_devices_is_not_created(plant):
 
 
 @pytest.mark.parametrize("call", ["time_weighted_sum(kw, 'unit'='1h')", "time_in_state(kw > 0, 'value'='true')"])
-@pytest.mark.parametrize("where", ["", "WHERE time >= 0"])
-def test_a_held_value_in_a_range_without_an_end(plant, call, where):
+def test_a_held_value_needs_a_time_range(plant, call):
     plant.write("d.kw", {8 * HOUR_MS: 10, 9 * HOUR_MS: 50})
-    refusal, rows = plant.doubt(f"SELECT {call} FROM DB.d {where}")
+    refusal, rows = plant.doubt(f"SELECT {call} FROM DB.d")
+    assert "which max_time returns" in refusal
+    ((last,),) = plant.rows("SELECT max_time(kw) FROM DB.d")
+    assert plant.rows(f"SELECT {call} FROM DB.d WHERE time <= {last}") in ([(10,)], [(3_600,)])
     assert "time <= now()" in refusal
     assert rows == plant.rows(f"SELECT {call} FROM DB.d WHERE time <= now()")
-    assert plant.rows(f"SELECT {call} FROM DB.d WHERE time <= {9 * HOUR_MS}") in ([(10,)], [(3_600,)])
+
+
+def test_a_range_with_a_lower_bound_ends_at_the_present(plant):
+    plant.write("d.kw", {time.time_ns() // 1_000_000 - 2 * HOUR_MS: 10})
+    energy = plant.rows("SELECT time_weighted_sum(kw, 'unit'='1h') FROM DB.d WHERE time >= now() - 1d")
+    assert ([(pytest.approx(20, abs=0.5),)], None) == (energy, plant.guarded.warning)
 
 
 def test_windows_and_counters_need_no_end(plant):
@@ -130,17 +142,36 @@ def test_windows_and_counters_need_no_end(plant):
 )
 def test_bad_readings_of_a_meter_that_never_restarts(plant, readings):
     plant.write("d.s", dict(enumerate(readings)))
-    refusal, rows = plant.doubt("SELECT increase(s) FROM DB.d")
+    refusal, _ = plant.doubt("SELECT increase(s) FROM DB.d")
     remedy = "increase(CASE WHEN s > 0 THEN s END, 'restarts'='false')"
     assert remedy in refusal
     assert [(4,)] == plant.rows(f"SELECT {remedy} FROM DB.d")
     assert "'restarts'='true'" in refusal
-    assert rows == plant.rows("SELECT increase(s, 'restarts'='true') FROM DB.d")
+    counted = WeightedCall("increase", "s", accepts_restarts=True).result([*enumerate(readings)], Stretch(0, 9, 0, 9))
+    assert [(counted,)] == plant.rows("SELECT increase(s, 'restarts'='true') FROM DB.d")
+
+
+@pytest.mark.parametrize("bounds", ["time > 30", "time > 10 AND time <= 20", "time >= 40 AND time < 50"])
+def test_a_wrong_zero_is_refused_at_the_edge_of_the_range(plant, bounds):
+    plant.write("d.s", {0: 5200, 10: 5201, 20: 0, 30: 0, 40: 5204, 50: 5205})
+    refusal, ((rise,),) = plant.doubt(f"SELECT increase(s) FROM DB.d WHERE {bounds}")
+    assert "bad reading" in refusal
+    assert rise <= 1
+    assert [(1,)] == plant.rows("SELECT increase(s) FROM DB.d WHERE time > 40")
+
+
+@pytest.mark.parametrize(
+    ("readings", "total"),
+    [([0, 4.2, 4.5, 0, 0.3], 4.8), ([0, 0.3, 0, 0, 4.2], 4.5), ([0, 30, 0, 0, 0, 2, 9, 31, 0], 61)],
+)
+def test_a_daily_counter_may_have_large_steps(plant, readings, total):
+    plant.write("d.s", dict(enumerate(readings)))
+    assert [(pytest.approx(total),)] == plant.rows("SELECT increase(s) FROM DB.d")
 
 
 def test_a_fall_and_its_rebound_in_different_windows_write_nothing(plant):
     plant.write("d.s", {0: 5000, 10: 0, 20: 5002})
-    assert "bad readings" in plant.refusal("SELECT increase(s) INTO DB.out(s) FROM DB.d GROUP BY ([0, 30), 10ms)")
+    assert "bad reading" in plant.refusal("SELECT increase(s) INTO DB.out(s) FROM DB.d GROUP BY ([0, 30), 10ms)")
     assert [(0,)] == plant.rows("COUNT TIMESERIES DB.out.s")
     assert [(0, 0)] == plant.rows("SELECT increase(s) FROM DB.d GROUP BY ([0, 10), 10ms)")
 
@@ -157,7 +188,8 @@ def test_a_counter_that_restarts_every_day_is_not_refused(plant):
         ([700, -9999, 710], "CASE WHEN s >= 0 THEN s END", "increase(CASE WHEN s >= 0 THEN s END)", 10),
         ([700, -300], "'restarts'='false'", "increase(s, 'restarts'='false')", -1000),
         ([700, -300], "'restarts'='true'", "increase(s, 'restarts'='true')", 0),
-        ([-10, -20, -30, -40, -50, -5], "-increase(-s)", "-increase(-s)", -45),
+        ([-10, -20, -30, -40, -50, -5], "-increase(-s, 'restarts'='true')", "-increase(-s, 'restarts'='true')", -45),
+        ([-50, -20, 10, 40], "'restarts'='false'", "increase(s, 'restarts'='false')", 90),
     ],
 )
 def test_steps_below_zero(plant, readings, remedy, call, total):
@@ -166,30 +198,54 @@ def test_steps_below_zero(plant, readings, remedy, call, total):
     assert [(total,)] == plant.rows(f"SELECT {call} FROM DB.d")
 
 
-@pytest.mark.parametrize("order", ["time DESC", "avg(v)", "device, time DESC ALIGN BY DEVICE"])
-def test_fill_from_later_times(plant, order):
+@pytest.mark.parametrize(
+    ("order", "expected"),
+    [
+        ("time DESC", [(12, 8), (8, 8), (4, 1), (0, 1)]),
+        ("avg(v) DESC, time DESC LIMIT 3", [(12, 8), (8, 8), (4, 1)]),
+        ("device, time DESC LIMIT 2 OFFSET 1 ALIGN BY DEVICE", [(8, 8), (4, 1)]),
+    ],
+)
+def test_fill_comes_before_the_sort(plant, order, expected):
     plant.write("d.v", {0: 1, 8: 8})
-    filled = "SELECT avg(v) {} FROM DB.d GROUP BY ([0, 16), 4ms) FILL(previous) {}".format
-    refusal, _ = plant.doubt(filled("", f"ORDER BY {order}"))
-    assert "ORDER BY time ASC" in refusal
-    assert [(0, 1), (4, 1), (8, 8), (12, 8)] == plant.rows(filled("", "ORDER BY time ASC"))
-    assert "SELECT INTO" in refusal
-    plant.rows(filled("INTO DB.filled(v)", ""))
-    assert [(12, 8), (8, 8), (4, 1), (0, 1)] == plant.rows("SELECT v FROM DB.filled ORDER BY time DESC")
+    for session in (plant.guarded, plant.unguarded):
+        rows = plant.rows(f"SELECT avg(v) FROM DB.d GROUP BY ([0, 16), 4ms) FILL(previous) ORDER BY {order}", session)
+        assert (expected, None) == ([(row[0], row[-1]) for row in rows], session.warning)
+
+
+@pytest.mark.parametrize("fill", ["previous", "previous, 3ms", "previous, 200s"])
+def test_the_newest_rows_are_filled_from_older_ones(plant, fill):
+    plant.write("d.a", dict.fromkeys([*range(1_000), 150_000, 150_002, 150_004], 1))
+    plant.write("d.b", {1: 5, 150_003: 7})
+    plant.write("d.c", {150_002: 9})
+    query = f"SELECT a, b, c FROM DB.d FILL({fill})"
+    newest_first = plant.rows(query)[::-1]
+    assert newest_first == plant.rows(f"{query} ORDER BY time DESC")
+    for offset, limit in ((0, 1), (1, 2), (2, 5_000)):
+        expected = newest_first[offset : offset + limit]
+        assert expected == plant.rows(f"{query} ORDER BY time DESC LIMIT {limit} OFFSET {offset}")
+
+
+def test_many_devices_are_filled_before_the_sort(plant):
+    for time_ms, names in ((1, ["a", "b"]), (2, ["a"])):
+        rows = [(f"{plant.database}.d{number}", time_ms, names, [1.5] * len(names)) for number in range(70)]
+        plant.guarded.insert_rows(rows)
+    rows = plant.rows("SELECT a, b FROM DB.* FILL(previous) ORDER BY device, time DESC ALIGN BY DEVICE")
+    assert [(2, 1.5), (1, 1.5)] * 70 == [(row[0], row[-1]) for row in rows]
 
 
 @pytest.mark.parametrize(
-    "statement",
-    [
-        "SELECT v FROM DB.d FILL(previous) ORDER BY device DESC ALIGN BY DEVICE",
-        "SELECT v FROM DB.d FILL(previous) ORDER BY time, v DESC",
-        "SELECT v FROM DB.d FILL(linear) ORDER BY time DESC",
-        "SELECT avg(v) FROM DB.d FILL(previous) ORDER BY avg(v) ALIGN BY DEVICE",
-    ],
+    "items", ["time + 1, v INTO DB.out(time, v)", "v INTO DB.out(`Time`)", "v AS `timestamp` INTO DB.out(::)"]
 )
-def test_other_orders_of_fill_pass(plant, statement):
-    plant.write("d.v", {0: 1})
-    assert (1, None) == (len(plant.rows(statement)), plant.guarded.warning)
+@pytest.mark.parametrize("plant", ["current"], indirect=True)
+def test_into_cannot_set_the_time(plant, items):
+    plant.write("d.v", {7: 1})
+    name = plant.database.removeprefix("root.")
+    for statement in ("{}", "EXPLAIN CHANGES {}", f"CREATE CQ {name} RESAMPLE EVERY 1h BEGIN {{}} END"):
+        assert "cannot be a target" in plant.refusal(statement.format(f"SELECT {items} FROM DB.d"))
+    plant.rows("SELECT v INTO DB.out(v) FROM DB.d")
+    plant.rows("SELECT v * 2 INTO DB.out(other) FROM DB.d")
+    assert [(7, 1, 2)] == plant.rows("SELECT v, other FROM DB.out")
 
 
 def test_a_tag_that_no_series_has(plant):

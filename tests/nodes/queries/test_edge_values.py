@@ -149,15 +149,14 @@ def test_select_last_takes_a_computed_time(ask):
 @pytest.mark.parametrize("order", ["DEVICE, TIME", "DEVICE DESC", "TIME", "TIME, DEVICE DESC", "k DESC", "v"])
 def test_fill_takes_no_value_of_another_device(ask, method, order):
     rows = ask(f"SELECT v, k FROM DB.g.* FILL({method}) ORDER BY {order} ALIGN BY DEVICE")
-    of_b = 7 if (method, order) == ("previous", "v") else None  # Nulls come last, so the row above has 7.
-    expected = {(1, "a"): 10, (2, "a"): 40, (3, "a"): 40 if method == "previous" else None, (1, "b"): of_b, (2, "b"): 7}
+    expected = {(1, "a"): 10, (2, "a"): 40, (3, "a"): 40 if method == "previous" else None, (1, "b"): None, (2, "b"): 7}
     assert expected == {(time, device[-1]): value for time, device, value, _ in rows}
 
 
 @pytest.mark.parametrize("order", ["TIME DESC", "DEVICE, TIME DESC", "TIME DESC, DEVICE"])
-def test_the_previous_row_of_a_device_is_the_one_above(ask, order):
+def test_the_previous_row_of_a_device_is_the_earlier_one(ask, order):
     rows = ask(f"SELECT v, k FROM DB.g.* FILL(previous) ORDER BY {order} ALIGN BY DEVICE")
-    assert {(3, "a"): None, (1, "b"): 7}.items() <= {
+    assert {(3, "a"): 40, (1, "b"): None}.items() <= {
         (time, device[-1]): value for time, device, value, _ in rows
     }.items()
 

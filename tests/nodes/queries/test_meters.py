@@ -7,7 +7,8 @@ from iotdb_cluster.errors import RequestError
 from tests.nodes.queries.sensor import DAY, HOUR, MINUTE, Sensor
 
 POSITIVE = "CASE WHEN s > 0 THEN s END"
-RESTART, LEAP, GAP, RETURN = "restart", "leap across zero", "left out the rise", "towards zero"
+RESTART, LEAP, GAP, RETURN = "assumed a restart", "leap across zero", "left out the rise", "towards zero"
+BAD = "bad reading"
 
 
 @pytest.fixture
@@ -23,21 +24,27 @@ def each_hour(*values):
 
 def warned_of(meter):
     return [
-        words for words in (RESTART, LEAP, GAP, RETURN) if words in (meter.session.warning or "").partition(". ")[0]
+        words
+        for words in (RESTART, LEAP, GAP, RETURN, BAD)
+        if words in (meter.session.warning or "").partition(". ")[0]
     ]
 
 
 METERS = {
     "jitter": ([8123.4, 8123.5, 8123.4, 8123.6], 0.2, []),
     "a fall of just a tenth": ([100, 90, 101], 1, []),
-    "a restart": ([98, 100, 89, 95], 97, [RESTART]),
+    "a restart": ([98, 100, 9, 15], 17, [RESTART]),
+    "a fall that ends too high for a restart": ([98, 100, 89, 89.5], 2.5, [BAD]),
+    "wrong zeros": ([5_200, 5_201, 0, 0, 5_204, 5_206], 3, [BAD]),
+    "a wrong zero, and a wrong reading after it": ([5_200, 5_201, 0, 2_100, 5_204, 5_206], 3, [BAD]),
+    "a spike": ([5_200, 5_201, 3e38, 5_204, 5_206], 3, [BAD]),
     "an unsigned register wraps": ([65_520, 65_530, 4], 14, [RESTART]),
     "a signed register wraps": ([32_760, 32_766, -32_764, -32_758], 12, [LEAP]),
-    "a signed register passes zero": ([-50, -20, 10, 40], 90, [RETURN]),
+    "a signed register passes zero": ([-50, -20, 10, 40], 30, [RETURN]),
     "an error code": ([700, 701, -9_999, -9_999, 704, 706], 3, [LEAP]),
     "an error code at zero": ([0, -9_999, 0, 2], 2, [LEAP]),
     "the error code -1": ([40, 41, -1, 43, 44], 2, [LEAP]),
-    "a daily counter restarts just below zero": ([0, 14, -0.2, 0.5], 14.7, [LEAP]),
+    "a daily counter restarts just below zero": ([0, 14, -0.2, 0.5], 14, [LEAP]),
     "a meter runs backwards": ([-7_000, -7_001, -7_002, -7_003], -3, []),
     "such a meter restarts": ([-80_000, -80_050, -20, -70], -100, [LEAP]),
     "such a meter has jitter": ([-50, -49, -52], -2, []),
@@ -56,11 +63,11 @@ def test_a_step_counts_alike_within_a_window_and_across_its_border(meter, values
 @pytest.mark.parametrize("after_restart", [0, -0.25])
 def test_a_small_negative_total_that_restarts_gets_a_warning_with_a_remedy_that_works(meter, after_restart):
     meter.reports(each_hour(0, -1, -2, after_restart, -3))
-    assert [-3] == meter.ask("increase(s)")
+    assert [-5 - after_restart] == meter.ask("increase(s)")
     assert [RETURN] == warned_of(meter)
     assert f"{meter.path}.s at 1970-01-01T03:00:00+00:00" in meter.session.warning
-    assert "-increase(-s)" in meter.session.warning
-    assert [-5] == meter.ask("-increase(-s)")
+    assert "-increase(-s, 'restarts'='true')" in meter.session.warning
+    assert [-5] == meter.ask("-increase(-s, 'restarts'='true')")
 
 
 def test_without_restarts_each_step_counts_as_it_is(meter):
@@ -96,8 +103,15 @@ def test_the_warning_names_the_first_restart_and_a_remedy_that_works(meter):
     assert f"increase({POSITIVE}, 'restarts'='false')" in meter.session.warning
     assert [0, 1, 0, 1, 0, 1] == meter.hourly(f"increase({POSITIVE})", 6)
     assert meter.session.warning is None
-    meter.ask("increase(s)", f"GROUP BY ([{HOUR}, {6 * HOUR}), 1h, 2h)")
-    assert meter.session.warning is None, "both restarts lie between the windows"
+    meter.ask("increase(s)", f"GROUP BY ([{HOUR}, {7 * HOUR}), 1h, 5h)")
+    assert meter.session.warning is None, "all doubtful steps lie between the windows"
+
+
+def test_a_fall_is_judged_by_changes_at_any_distance_from_the_range(meter):
+    zeros = dict.fromkeys(range(-90 * DAY, 90 * DAY, DAY), 0)
+    meter.reports({-99 * DAY: 5_200, **zeros, 90 * DAY: 5_300})
+    for bounds in (f"time < {-80 * DAY}", f"time > {80 * DAY}"):
+        assert ([0], [BAD]) == (meter.ask("increase(s)", f"WHERE {bounds}"), warned_of(meter))
 
 
 def test_later_pages_and_select_into_warn_too(meter):
@@ -127,7 +141,7 @@ def test_the_refusal_of_a_condition_advises_null_and_not_zero(meter):
         meter.ask("increase(s)", "WHERE s > 0")
 
 
-def test_a_range_without_an_end_has_a_warning(meter):
+def test_a_query_without_a_time_range_has_a_warning(meter):
     meter.reports({0: 10, 30 * MINUTE: 10, HOUR: 50})
     assert [48.4] == meter.ask("time_weighted_avg(s)")
     assert "time <= now()" in meter.session.warning

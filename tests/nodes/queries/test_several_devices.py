@@ -1,4 +1,4 @@
-"""A path that stands for several devices. GROUP BY TAGS treats each by itself; elsewhere, IoTDB's result warns."""
+"""A path that stands for several devices. TAGS and LEVEL test each by itself; elsewhere, IoTDB's result warns."""
 
 import re
 
@@ -67,6 +67,32 @@ def test_group_by_tags_tests_and_pairs_each_device_by_itself(current, items, con
     assert current.warning is None
 
 
+@pytest.mark.parametrize(
+    "condition", ["t > -100", "u = 1 OR t < 0", "door", "door IS NULL", "root.w.grid.is_on AND t > 25", "diff(t) > 0"]
+)
+def test_group_by_level_tests_each_device_as_group_by_tags_does(current, condition):
+    for item in ("count(t)", "max_value(t)", "sum(t)"):
+        query = f"SELECT {item} FROM {OVENS} WHERE {condition} GROUP BY"
+        by_tags = dict(current.query(f"{query} TAGS(hall)"))
+        result = current.query(f"{query} LEVEL=3")
+        assert by_tags == {name.split(".")[3]: cell for name, cell in zip(result.columns, *result, strict=True)}
+        assert current.warning is None
+
+
+def test_the_other_clauses_of_group_by_level_use_the_tested_rows(session):
+    query = "SELECT count(t) + 1 FROM root.w.oven.*.* WHERE t > 25 GROUP BY ([0, 30), 10ms), LEVEL=1"
+    assert [(10, 3), (0, 5)] == list(session.query(f"{query} HAVING max_value(u) > 0 ORDER BY count(u)"))
+
+
+@pytest.mark.parametrize("condition", ["v > 0", "v * w > 0"])
+def test_group_by_level_tests_each_of_many_devices(current, condition):
+    rows = [(f"root.fleet.h{number % 2}.d{number}", number, ["v", "w"], [number % 3, 1]) for number in range(90)]
+    current.insert_rows(rows)
+    for level, expected in ((1, [60]), (2, [30, 30]), (3, [0] * 30 + [1] * 60)):
+        (counts,) = current.query(f"SELECT count(w) FROM root.fleet.** WHERE {condition} GROUP BY LEVEL={level}")
+        assert expected == sorted(counts)
+
+
 def test_windows_of_tags_have_the_readings_of_each_device(session):
     rows = session.query("SELECT max_value(t) FROM root.w.oven.*.* WHERE t > -100 GROUP BY ([0, 20), 10ms), TAGS(hall)")
     assert [(0, "north", 90), (0, "south", 95), (10, "north", 32), (10, "south", 42)] == sorted(rows)
@@ -93,7 +119,7 @@ def test_groups_of_rows_cannot_test_each_device(current):
     [
         (f"SELECT count(t) FROM {OVENS} WHERE t > 80", "t in WHERE stands for several devices.* add ALIGN BY DEVICE"),
         (f"SELECT t FROM {OVENS} WHERE NOT (u > 0)", "u in WHERE stands for several devices"),
-        (f"SELECT count(t) FROM {OVENS} WHERE t > 80 GROUP BY LEVEL=2", "replace GROUP BY LEVEL by GROUP BY TAGS"),
+        (f"SELECT sum(t * u) FROM {OVENS} WHERE t > 80 GROUP BY LEVEL=2", "replace GROUP BY LEVEL by ALIGN BY DEVICE"),
         (f"SELECT max(t) FROM {OVENS} HAVING max(t) > 80", "t in HAVING stands for several devices"),
         (f"SELECT max(t) FROM {OVENS} GROUP BY LEVEL=3 HAVING max(t) > 80", "t in HAVING stands for several groups"),
         (f"SELECT sum(t * u) FROM {OVENS} GROUP BY LEVEL=2", r"sum\(t \* u\) combines the series of each device"),

@@ -12,7 +12,7 @@ cells cover.
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import accumulate, chain, pairwise, repeat
 from typing import NamedTuple
 
@@ -24,7 +24,7 @@ from iotdb_cluster.server.query.aggregate.aggregate_scan import aggregate_once, 
 from iotdb_cluster.server.query.aggregate.scan_plan import Members
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.functions.cells import CellRuns, Cells, QueryRange
-from iotdb_cluster.server.query.functions.held_values import AFTER, BEFORE, HeldValues, PointRefused
+from iotdb_cluster.server.query.functions.held_values import AFTER, BEFORE, AddReadings, HeldValues, PointRefused
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.server.query.functions.sql_types import stored_as
@@ -42,6 +42,7 @@ from iotdb_cluster.storage.columns.frames import Column, ranges
 from iotdb_cluster.storage.columns.numbering import numbered
 from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
 from iotdb_cluster.storage.columns.series_table import SeriesTable
+from iotdb_cluster.storage.columns.values import Times, Values
 from iotdb_cluster.storage.columns.widening import check_no_wider
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints
 from iotdb_cluster.storage.timeseries.read.ordered_chunks import OrderedChunks
@@ -64,10 +65,10 @@ A page with more columns has fewer rows than a row group, which would then be de
 """
 
 _SEARCH_GROWTH = 8
-"""The factor by which the time range grows in each step of the backward search for a series' previous point.
+"""The factor by which the time range grows in each step of a search beyond the cells. The first step covers a minute.
 
-The search is needed if the function skips the last point before the first cell. Its first step covers the minute
-before that point.
+Such a search is needed if the function skips the last point before the first cell, and to judge the large steps of a
+counter near the ends of the range.
 """
 
 
@@ -234,6 +235,9 @@ class _Batch:
             if table.values.formula.holding.is_linear:
                 await self._find_next(table)
             with self._naming_series(table):
+                table.values.add_step_into_range()
+                await self._find_earlier_changes(table)
+                await self._find_later_changes(table)
                 results = table.values.results()
             window_count = len(results.values) // len(table.devices)
             for position, (low, high) in zip(positions, pairwise(table.starts), strict=True):
@@ -245,8 +249,7 @@ class _Batch:
         context, formula = self._sources.context, table.values.formula
         for assumption, row, first, last in table.values.assumptions():
             context.assumptions.add(assumption, table.path(row), first, last, is_decided=formula.holding.names_restarts)
-        for row, steps in table.values.largest_steps():
-            context.assumptions.add_steps(table.path(row), formula.argument, steps)
+        context.assumptions.earlier_doubts += table.values.earlier_doubts
         context.assumptions.check()
         if table.values.is_counter and context.rise_gap is not None:
             is_found, times = table.values.previous_times
@@ -287,18 +290,22 @@ class _Batch:
             rows = table.values.without_previous(np.flatnonzero(points.is_found))
             if len(rows):
                 start = max(first, int(points.times[rows].max()) - length)
-                await self._add_earlier_points(table, rows, start, last)
+                await self._read_points(table, rows, start, last, partial(table.values.add_neighbours, BEFORE))
                 rows = table.values.without_previous(rows)
                 last = start - 1
                 length *= _SEARCH_GROWTH
 
-    async def _add_last_points(self, table: _Table, wanted: Positions, first: int, last: int) -> LastPoints:
+    async def _last_points(self, table: _Table, wanted: Positions, first: int, last: int) -> LastPoints:
         points, groups = LastPoints(table.series), table.groups[wanted]
         searches = [
             self._sources.find_last_points(GroupId(group), points, wanted[groups == group], first, last)
             for group in np.unique(groups).tolist()
         ]
         await gather(searches)
+        return points
+
+    async def _add_last_points(self, table: _Table, wanted: Positions, first: int, last: int) -> LastPoints:
+        points = await self._last_points(table, wanted, first, last)
         (rows,) = points.is_found.nonzero()
         if len(rows):
             values = points.values[table.data_type]
@@ -306,8 +313,8 @@ class _Batch:
                 table.values.add_neighbours(BEFORE, rows, points.times[rows], values[rows])
         return points
 
-    async def _add_earlier_points(self, table: _Table, rows: Positions, first: int, last: int) -> None:
-        """Add all points from `first` to `last` as candidates for the last point before the range."""
+    async def _read_points(self, table: _Table, rows: Positions, first: int, last: int, add: AddReadings) -> None:
+        """Pass all points from `first` to `last` of the series at some `rows` to `add`, a page at a time."""
         data_type = table.data_type
         by_name: dict[str, dict[str, int]] = {}
         for row in rows.tolist():
@@ -326,7 +333,49 @@ class _Batch:
                 filled = slice(None) if column.valid is None else column.valid
                 row_of_point = row_of_device[positions].repeat(page.counts)
                 with self._naming_series(table):
-                    table.values.add_neighbours(BEFORE, row_of_point[filled], page.times[filled], column.values[filled])
+                    add(row_of_point[filled], page.times[filled], column.values[filled])
+
+    async def _find_earlier_changes(self, table: _Table) -> None:
+        """Read back from the range until the first large steps of each counter can be judged, or no point is left."""
+        values = table.values
+        has_previous, previous = values.previous_times
+        rows, _ = values.undecided()
+        rows = rows[has_previous[rows]]
+        if not len(rows):
+            return
+
+        def add_unknown(add: AddReadings, of_points: Positions, times: Times, readings: Values) -> None:
+            is_new = times < previous[of_points]
+            add(of_points[is_new], times[is_new], readings[is_new])
+
+        last = int(previous[rows].max()) - 1
+        length = 60 * self._sources.context.precision.per_second
+        while len(rows) and last >= LEAST_TIME:
+            points = await self._last_points(table, rows, LEAST_TIME, last)
+            if not len(rows := np.flatnonzero(points.is_found)):
+                return
+            first = max(LEAST_TIME, int(points.times[rows].max()) - length)
+            with values.earlier_readings() as add:
+                await self._read_points(table, rows, first, last, partial(add_unknown, add))
+            rows = np.intersect1d(rows, values.undecided()[0])
+            last = first - 1
+            length *= _SEARCH_GROWTH
+
+    async def _find_later_changes(self, table: _Table) -> None:
+        """Read on after the range until the last large steps of each counter can be judged, or no point is left."""
+        _, rows = table.values.undecided()
+        if not len(rows):
+            return
+        first = self._last + 1
+        newest = await self._last_points(table, rows, first, GREATEST_TIME)
+        rows = np.flatnonzero(newest.is_found)
+        length = 60 * self._sources.context.precision.per_second
+        while len(rows):
+            last = min(GREATEST_TIME, first + length)
+            await self._read_points(table, rows, first, last, table.values.add_later_readings)
+            rows = np.intersect1d(rows[newest.times[rows] > last], table.values.undecided()[1])
+            first = last + 1
+            length *= _SEARCH_GROWTH
 
     async def _find_next(self, table: _Table) -> None:
         first = self._last + 1

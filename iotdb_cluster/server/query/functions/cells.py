@@ -28,8 +28,6 @@ class QueryRange(NamedTuple):
     last: int
     start: int
     end: int
-    has_end: bool = True
-    """False if the statement names no end, so that only the current time limits the range."""
 
     @property
     def is_empty(self) -> bool:

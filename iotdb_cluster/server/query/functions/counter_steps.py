@@ -2,27 +2,25 @@
 
 A step leads from one reading to the next.
 
-Each rule looks only at these two readings. So the result does not depend on where windows begin.
+Each rule here looks only at these two readings. `large_steps.py` judges steps by their neighbours.
 """
 
 from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.server.query.assumptions import IMPLAUSIBLE_SHARE, Assumption
+from iotdb_cluster.server.query.assumptions import Assumption
 from iotdb_cluster.server.query.functions.cells import Amounts
 from iotdb_cluster.server.query.functions.numbers import subtract
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import Values
 
-_JITTER_RATIO = 10
+JITTER_RATIO = 10
 """The threshold for jitter: a counter that falls by up to a tenth of its reading has not restarted.
 
 Such a fall counts as a negative step, which the next rise cancels.
 """
-_JUMP_RATIO = _JITTER_RATIO / IMPLAUSIBLE_SHARE
-"""A step that adds less than this part of its reading is too small to make a restart from that level implausible."""
 _LONGEST_CROSSING = 100
 """The largest step across zero that counts as a real change.
 
@@ -45,8 +43,6 @@ class CounterSteps(NamedTuple):
     rises: Amounts
     assumed: dict[Assumption, Positions]
     """The positions of the steps whose rise is in doubt, by the assumption that was made about them."""
-    jumps: Positions
-    """The positions of the steps that add so much of their reading that they may undo a restart."""
 
 
 def counter_steps(earlier: Values, later: Values, is_bridged: Mask, *, may_restart: bool) -> CounterSteps:
@@ -58,15 +54,19 @@ def counter_steps(earlier: Values, later: Values, is_bridged: Mask, *, may_resta
     if may_restart:
         (unusual,) = (is_bridged & ((rises < 0) | (earlier < 0))).nonzero()
         before, after = earlier[unusual].astype(np.float64), later[unusual].astype(np.float64)
-        restarts = unusual[(after >= 0) & (after < before) & (before - after > before / _JITTER_RATIO)]
+        restarts = unusual[is_restart(before, after)]
         is_leap = _is_leap(np.minimum(before, after), np.maximum(before, after))
         leaps = unusual[is_leap]
-        towards_zero = unusual[~is_leap & (before < 0) & (after - before > -before / _JITTER_RATIO)]
+        towards_zero = unusual[~is_leap & (before < 0) & (after - before > -before / JITTER_RATIO)]
         rises[restarts] = later[restarts]
         rises[leaps] = 0
         assumed |= {Assumption.RESTART: restarts, Assumption.LEAP: leaps, Assumption.NO_RESTART: towards_zero}
-    (jumps,) = (rises * _JUMP_RATIO > later).nonzero() if may_restart else (gaps[:0],)
-    return CounterSteps(rises, assumed, jumps)
+    return CounterSteps(rises, assumed)
+
+
+def is_restart(before: Amounts, after: Amounts) -> Mask:
+    """Return a mask of the steps that fall by more than jitter, and end at zero or above."""
+    return (after >= 0) & (after < before) & (before - after > before / JITTER_RATIO)
 
 
 def _is_leap(low: Amounts, high: Amounts) -> Mask:

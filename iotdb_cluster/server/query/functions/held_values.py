@@ -15,17 +15,20 @@ reading.
 """
 
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
 from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import DTypeLike
 
-from iotdb_cluster.server.query.assumptions import Assumption, LargestSteps
+from iotdb_cluster.server.query.assumptions import Assumption
 from iotdb_cluster.server.query.context import Guard
 from iotdb_cluster.server.query.functions.cells import Amounts, CellRuns, Cells, Steps, time_between
 from iotdb_cluster.server.query.functions.counter_steps import CounterSteps, counter_steps
 from iotdb_cluster.server.query.functions.evaluation import Batch, Layout
 from iotdb_cluster.server.query.functions.evaluator import Evaluator
+from iotdb_cluster.server.query.functions.large_steps import Changes, LargeSteps, is_large
 from iotdb_cluster.server.query.functions.numbers import differ
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.sql_types import stored_as
@@ -93,6 +96,9 @@ _RowsOf = Callable[[Positions], Positions]
 Only few of these row numbers are ever needed, so no array holds them all.
 """
 
+AddReadings = Callable[[Positions, Times, Values], None]
+"""A function that takes points in order of series and time, as the row, the timestamp and the value of each."""
+
 
 class HeldValues:
     """The running state of one time-weighted aggregate for several series, kept in arrays with a row for each series.
@@ -122,8 +128,11 @@ class HeldValues:
         """
         self._assumed = {kind: (np.full(series, GREATEST_TIME), np.full(series, LEAST_TIME)) for kind in Assumption}
         """The first and the last timestamp that each `Assumption` affects, for each series."""
-        self._largest_rises, self._largest_falls = np.zeros(series), np.zeros(series)
-        """For each counter, the most that a single step has added, and the deepest fall that counted as a restart."""
+        is_judged = self.is_counter and not formula.holding.names_restarts
+        self._large = LargeSteps(series, self._dtype, self._add_large) if is_judged else None
+        """Judges the large steps of counters, unless the option 'restarts' says how they count."""
+        self.earlier_doubts: list[int] = []
+        """The timestamps of the doubtful steps just before the range, which belong with those at its start."""
 
     @property
     def has_points(self) -> Mask:
@@ -167,8 +176,42 @@ class HeldValues:
         for table in (self._first, self._last):
             table.put((rows[kept], side), points.take(kept))
 
+    def undecided(self) -> tuple[Positions, Positions]:
+        """Return the rows of the counters whose steps need earlier readings, and of those that need later ones."""
+        if self._large is None:
+            return np.empty(0, np.intp), np.empty(0, np.intp)
+        return self._large.undecided(int(self._cells.firsts[0]), int(self._cells.firsts[-1]) - 1)
+
+    @contextmanager
+    def earlier_readings(self) -> Iterator[AddReadings]:
+        """Yield a function that takes the counters' points of a time range just before all points that are known."""
+        assert self._large is not None, "only such counters are undecided"
+        earlier = LargeSteps(len(self._amounts), self._dtype, lambda changes: None)
+        yield partial(self._add_readings, earlier)
+        self._large.prepend(earlier)
+
+    def add_later_readings(self, rows: Positions, times: Times, values: Values) -> None:
+        """Add the next points of counters after the range, which only serve to judge the last steps in it."""
+        assert self._large is not None, "only such counters are undecided"
+        self._add_readings(self._large, rows, times, values)
+
+    def _add_readings(self, large: LargeSteps, rows: Positions, times: Times, values: Values) -> None:
+        if len(rows):
+            points = self._points(times, values, rows.take)
+            _add_by_series(large, rows[points.has_value], None, points.take(points.has_value))
+
+    def add_step_into_range(self) -> None:
+        """Let the step from the point `BEFORE` the range be judged. Call this once, when that point is known."""
+        if self._large is not None:
+            (rows,) = (self._last.exists[:, BEFORE] & self.has_points).nonzero()
+            earlier = LargeSteps(len(self._amounts), self._dtype, lambda changes: None)
+            _add_by_series(earlier, rows, None, self._last.take((rows, np.full(len(rows), BEFORE))))
+            self._large.prepend(earlier)
+
     def results(self) -> Column:
         """Return the results in all windows for the first series, then those for the second one, and so on."""
+        if self._large is not None:
+            self._large.finish()
         with np.errstate(over="ignore", invalid="ignore"):
             amounts, held = map(self._cells.by_window, self._of_cells())
             valid = held > 0
@@ -186,11 +229,6 @@ class HeldValues:
         for assumption, (firsts, lasts) in self._assumed.items():
             for row in np.flatnonzero(firsts <= lasts).tolist():
                 yield assumption, row, int(firsts[row]), int(lasts[row])
-
-    def largest_steps(self) -> Iterator[tuple[int, LargestSteps]]:
-        """Yield the row of each counter that has jumped or restarted, with its largest steps."""
-        for row in np.flatnonzero(self._largest_rises + self._largest_falls).tolist():
-            yield row, LargestSteps(float(self._largest_rises[row]), float(self._largest_falls[row]))
 
     # ---- values
 
@@ -243,18 +281,11 @@ class HeldValues:
         np.minimum.at(firsts, rows[counts], times[counts])
         np.maximum.at(lasts, rows[counts], times[counts])
 
-    def _note_largest(self, steps: CounterSteps, earlier: _Points, later: _Points, rows_of: _RowsOf) -> None:
-        def counted(places: Positions) -> Positions:
-            return places[earlier.exists[places] & self._cells.is_in_window(later.times[places])]
-
-        if len(jumps := counted(steps.jumps)):
-            np.maximum.at(self._largest_rises, rows_of(jumps), steps.rises[jumps])
-        if len(restarts := counted(steps.assumed[Assumption.RESTART])):
-            np.maximum.at(self._largest_falls, rows_of(restarts), earlier.values[restarts] - later.values[restarts])
-
     # ---- steps within a cell
 
     def _add_runs(self, rows: Positions, runs: CellRuns, points: _Points) -> None:
+        if self._large is not None:
+            _add_by_series(self._large, rows, runs.begins, points)
         steps, held = runs.steps(self.max_gap)
         earlier, later = points.take(slice(-1)), points.take(slice(1, None))
         if not earlier.has_value.all():
@@ -282,17 +313,35 @@ class HeldValues:
         return amounts
 
     def _rises(self, earlier: _Points, later: _Points, rows_of: _RowsOf) -> Amounts:
+        """Return the rises of a counter, except for the steps that `_add_large` gets later."""
+        if self._large is not None:
+            earlier = earlier._replace(exists=earlier.exists & ~is_large(earlier.values, later.values))
+        return self._counted(earlier, later, rows_of).rises
+
+    def _counted(self, earlier: _Points, later: _Points, rows_of: _RowsOf) -> CounterSteps:
         is_bridged = earlier.exists & (time_between(earlier.times, later.times) <= self._rise_gap)
         steps = counter_steps(earlier.values, later.values, is_bridged, may_restart=self.formula.holding.may_restart)
         for assumption, candidates in steps.assumed.items():
             if len(places := candidates[earlier.exists[candidates]]):
                 self._note(assumption, rows_of(places), later.times[places])
-        if not self.formula.holding.names_restarts:
-            self._note_largest(steps, earlier, later, rows_of)
         if self._dtype == np.int64:
             # A rounded fall may cancel a rounded rise. The size of their sum would not show that.
             self._check_exact(rows_of(np.flatnonzero(steps.rises <= -EXACT_IN_DOUBLE)))
-        return steps.rises
+        return steps
+
+    def _add_large(self, changes: Changes) -> None:
+        """Add the large steps of counters to their cells, and leave out the doubtful ones."""
+        first, end = self._cells.firsts[0], self._cells.firsts[-1]
+        self.earlier_doubts += changes.times[changes.is_doubtful & (changes.times < first)].tolist()
+        changes = changes.take((changes.times >= first) & (changes.times < end))
+        rows, times = changes.rows, changes.times
+        is_doubtful = changes.is_doubtful & (time_between(changes.starts, times) <= self._rise_gap)
+        self._note(Assumption.BAD_READING, rows[is_doubtful], times[is_doubtful])
+        earlier = _Points(~is_doubtful, changes.starts, changes.earlier, ~is_doubtful)
+        with np.errstate(over="ignore", invalid="ignore"):
+            steps = self._counted(earlier, earlier._replace(times=times, values=changes.later), rows.take)
+            steps.rises[steps.assumed[Assumption.NO_RESTART]] = 0
+            np.add.at(self._amounts, (rows, self._cells.firsts.searchsorted(times, "right")), steps.rises)
 
     def _begin_runs(self, at: tuple[Positions, Positions], points: _Points) -> None:
         """Record `points` as the first points of their series in some cells (intervals between window borders).
@@ -347,3 +396,10 @@ class HeldValues:
             values = np.where(is_line, values * (1 - share) + following.values * share, values)
         # NaN and infinity must not reach a cell in which they hold for no time.
         return np.where(held > 0, values * held, 0.0), held
+
+
+def _add_by_series(large: LargeSteps, rows: Positions, begins: Positions | None, points: _Points) -> None:
+    """Pass on the points of several series. `rows` has the row of each run at `begins`, or else of each point."""
+    if len(rows):
+        (firsts,) = np.diff(rows, prepend=-1).nonzero()
+        large.add(rows[firsts], firsts if begins is None else begins[firsts], points.times, points.values)

@@ -1,7 +1,7 @@
 """Implements FILL, which replaces nulls with constants, previous values, or interpolated values."""
 
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
 import numpy as np
@@ -10,7 +10,7 @@ from iotdb_cluster.server.query.context import Guard
 from iotdb_cluster.server.query.functions.constants import date_number
 from iotdb_cluster.server.query.functions.numbers import distances, subtract
 from iotdb_cluster.server.query.operators.streams import Mapped, RowStream
-from iotdb_cluster.server.query.rows import Rows, RowsByDevice, empty_rows
+from iotdb_cluster.server.query.rows import Rows, RowsByDevice, append_batch, concat_rows, empty_rows
 from iotdb_cluster.server.query.selection import OutputColumn
 from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.tree import FillMethod, GapFill
@@ -37,7 +37,7 @@ Interpolation needs several copies of a column, so larger batches are divided.
 def fill_gaps(stream: RowStream, fill: GapFill, columns: Mapping[int, OutputColumn], guard: Guard) -> RowStream:
     """Return a stream in which the nulls in `columns` are filled, wherever the method yields a value.
 
-    Timestamps may ascend or descend.
+    Timestamps must ascend for the method `previous`. For the others, they may also descend.
     """
     if fill.method is FillMethod.LINEAR:
         return _Interpolated(stream, {at: each for at, each in columns.items() if each.data_type in NUMBERS}, guard)
@@ -54,6 +54,42 @@ def fill_gaps(stream: RowStream, fill: GapFill, columns: Mapping[int, OutputColu
         return Rows(rows.times, tuple(found))
 
     return Mapped(stream, stream.data_types, filled)
+
+
+async def fill_newest(stream: RowStream, count: int, places: Sequence[int], within: int | None, guard: Guard) -> Rows:
+    """Return the first `count` rows of a stream whose timestamps descend, with nulls replaced by earlier values.
+
+    Only the columns at `places` are filled. The stream is read on until each of them has a value for the oldest of
+    these rows, but no more than `within` back.
+    """
+    parts: list[Rows] = []
+    size_bytes = 0
+    older = empty_rows(stream.data_types)
+    try:
+        while count and len(rows := await stream.next_rows()):
+            part, older = rows.slice(0, min(count, len(rows))), rows.slice(min(count, len(rows)), len(rows))
+            count -= len(part)
+            size_bytes += part.size_bytes
+            append_batch(parts, part)
+            guard.track_memory(parts, size_bytes)
+        newest = concat_rows(parts, stream.data_types)
+        if not len(newest):
+            return newest
+        reverse = np.arange(len(newest))[::-1]
+        rows = newest.take(reverse)
+        before: dict[int, Points | None] = {}
+        missing = [place for place in places if (valid := rows.columns[place].valid) is not None and not valid[0]]
+        while missing and len(older := older if len(older) else await stream.next_rows()):
+            before |= {place: _point_of(older.columns[place], older.times, 0) for place in missing}
+            is_too_old = within is not None and int(rows.times[0]) - int(older.times[-1]) >= within
+            missing = [] if is_too_old else [place for place in missing if before[place] is None]
+            older = empty_rows(stream.data_types)
+        filled = list(rows.columns)
+        for place in places:
+            filled[place] = _fill_previous(filled[place], rows.times, before.get(place), within)
+        return Rows(rows.times, tuple(filled)).take(reverse)
+    finally:
+        guard.track_memory(parts, 0)
 
 
 def fill_devices(rows: RowsByDevice, fill: GapFill, columns: Mapping[int, OutputColumn]) -> RowsByDevice:

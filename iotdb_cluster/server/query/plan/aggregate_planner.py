@@ -94,7 +94,7 @@ class AggregatePlanner:
         self.weighted: WeightedAggregator | None = None
         if scope := next((each for each in bound.scopes if each.weighted), None):
             present = sources.node.now() if context.present is None else context.present
-            within = range_of(scope, bound.times, has_windows=self.calendar is not None).until(present)
+            within = range_of(scope, bound.times).until(present)
             self.weighted = WeightedAggregator(sources, within, is_left_open=self._shows_last)
 
     def streams(self, scopes: Sequence[Scope], offset: int, limit: int | None) -> Iterator[tuple[Scope, RowStream]]:
@@ -287,7 +287,7 @@ def _divided_feeds(scope: Scope, feeds: Sequence[Feed]) -> Iterator[tuple[list[s
     of_devices: dict[frozenset[str], list[Feed]] = {}
     for feed in feeds:
         paths = tuple(paths_in(*feed.arguments))
-        if flag(scope.aggregates[feed.call], "ignoreNull", default=True):
+        if flag(scope.numbered_calls[feed.call], "ignoreNull", default=True):
             of_paths.setdefault(paths, []).append(feed)
         else:
             of_devices.setdefault(frozenset(split_series(path)[0] for path in paths), []).append(feed)

@@ -42,6 +42,7 @@ from iotdb_cluster.server.query.plan.unmatched import unmatched_in
 from iotdb_cluster.server.query.plan.weighted_clauses import check_clauses
 from iotdb_cluster.server.query.selection import BOUND_MATCHES, Catalog, KnownSeries, OutputColumn
 from iotdb_cluster.sql.expressions import (
+    END_OF_GROUP,
     NULL,
     Call,
     Expression,
@@ -88,8 +89,8 @@ _MOST_LISTED_PATTERNS = 16
 Each pattern needs a schema listing of its own, whereas single series are found for all patterns at once.
 """
 
-Outputs = list[tuple[str, Expression]]
-"""Selected expressions with the names of their columns."""
+Outputs = list[tuple[str, Expression | None]]
+"""Selected expressions with the names of their columns. None stands for a column of nulls."""
 
 
 _USUAL_SPARE_BYTES = 256 * MIB
@@ -261,7 +262,7 @@ class _QueryBinder(ScopeBinder):
         elif self.query.tags:
             bound = self.by_tags(has_samples=has_samples)
         else:
-            bound = self.by_time()
+            bound = self.by_time(has_samples=has_samples)
         if not self._items:
             self.warnings[_ONLY_TIME] = None
         # The clients of IoTDB 0.10 get the responses of that release, which has no warnings.
@@ -269,13 +270,19 @@ class _QueryBinder(ScopeBinder):
 
     # ---- one row for each time
 
-    def by_time(self) -> BoundQuery:
+    def by_time(self, *, has_samples: bool) -> BoundQuery:
         query = self.query
         choices = self.levels if query.levels else self.series
-        outputs = self._cut([each for item in self._items for each in self._labelled(item, choices)])
+        outputs = self._cut(self._outputs(self._items, choices))
+        if query.keeps_missing and all(output in (None, END_OF_GROUP) for _, output in outputs):
+            outputs = []
         distinct = _by_label(outputs, self._path_text)
-        if query.aligned:
-            scopes = [self.scope((), list(distinct.values()), choices, self.series)] if outputs else []
+        if not outputs:
+            scopes, owners = [], []
+        elif query.aligned:
+            selected = list(distinct.values())
+            scope = self._tested_apart(selected, has_samples=has_samples) if query.levels else None
+            scopes = [scope or self.scope((), selected, choices, self.series)]
             owners = [(scopes[0], place) for place in range(len(distinct))]
         else:
             self._check_reads(len(distinct))
@@ -286,6 +293,22 @@ class _QueryBinder(ScopeBinder):
             check_combinations(call for scope in scopes for call in scope.aggregates)
         columns = [self._column(label, place, [scope]) for label, (scope, place) in zip(distinct, owners, strict=True)]
         return self._bound((), outputs, columns, scopes)
+
+    def _tested_apart(self, outputs: Sequence[Expression | None], *, has_samples: bool) -> Scope | None:
+        """Return the scope of a GROUP BY LEVEL whose condition applies to each device separately.
+
+        Returns None if there is no condition on values, or if the rows of the devices must be joined anyway, because
+        a call combines several paths or the groups depend on the rows.
+        """
+        if not paths_in(self.query.where):
+            return None
+        tested = self._condition_series(self._items)
+        if len(tested.devices) == 1 and not has_samples:
+            return self.scope((), outputs, self.levels, partial(tested.of_device, min(tested.devices)))
+        group = self.scope((), outputs, self.levels, None)
+        has_single_paths = all(len(merged_in(call)) == 1 for call in group.aggregates)
+        is_divisible = has_single_paths and isinstance(self.query.grouping, TimeGroups | None)
+        return self._with_devices(group, tested) if is_divisible else None
 
     def _check_reads(self, columns: int) -> None:
         compared = len({series.path for path in paths_in(self.query.where) for series in self.matches(path)})
@@ -362,7 +385,7 @@ class _QueryBinder(ScopeBinder):
             for each, found in parts.items()
         ]
         for place, key in enumerate(self.sort_keys):
-            if scopes and not any(scope.keys[place] for scope in scopes):
+            if scopes and not query.keeps_missing and not any(scope.keys[place] for scope in scopes):
                 raise ExpressionRefused(f"{text_of(key)} in order by clause doesn't exist.")
         return self._of_parts((DEVICE,), outputs, scopes)
 
@@ -409,20 +432,25 @@ class _QueryBinder(ScopeBinder):
         paths = paths_in(*[item.expression for item in items])
         groups = lists_in_hash_order(dict.fromkeys(values for path in paths for values in of_tags(Path(path))))
         outputs, parts = self._divided(items, groups, of_tags, names, *query.tags)
-        devices = {path: {split_series(series.path)[0] for series in self.matches(path)} for path in paths}
-        selected = {device for some in devices.values() for device in some}
-        is_divided = (has_samples or len(selected) > 1) and needs_devices_apart(query)
+        tested = self._condition_series(items)
+        is_divided = (has_samples or len(tested.devices) > 1) and needs_devices_apart(query)
         if is_divided and not isinstance(query.grouping, TimeGroups | None):
             raise ExpressionRefused(_TAGS_WITH_ROW_GROUPS)
-        tested = ConditionSeries(cache(self._tested_series), devices)
         scopes = []
         for values, found in parts.items():
             labels = tuple([value or _NO_TAG for value in values])
             if is_divided:
                 scopes.append(self._with_devices(self.scope(labels, found, self.series, None), tested))
             else:
-                scopes.append(self.scope(labels, found, self.series, partial(tested.of_device, min(selected))))
+                scopes.append(self.scope(labels, found, self.series, partial(tested.of_device, min(tested.devices))))
         return self._of_parts(query.tags, outputs, scopes)
+
+    # ---- the devices of GROUP BY LEVEL and TAGS
+
+    def _condition_series(self, items: Sequence[Item]) -> ConditionSeries:
+        paths = paths_in(*[item.expression for item in items])
+        devices = {path: {split_series(series.path)[0] for series in self.matches(path)} for path in paths}
+        return ConditionSeries(cache(self._tested_series), devices)
 
     def _tested_series(self, path: Path) -> Sequence[Expression]:
         """Return the series that a path of WHERE matches.
@@ -432,24 +460,26 @@ class _QueryBinder(ScopeBinder):
         return [Path(series.path) for series in self.matches(path.path)] or self.series(path)
 
     def _with_devices(self, group: Scope, tested: ConditionSeries) -> Scope:
-        """Return the scope of a group of GROUP BY TAGS, extended by a nested scope for each of its devices.
+        """Return the scope of GROUP BY LEVEL, or of a group of TAGS, with a nested scope for each of its devices.
 
         A device is left out unless it has all series of at least one call. Only the nested scopes have the condition.
         """
         kinds = dict(group.kinds)
         known = {series.path: series for series in group.series}
         devices = []
-        for device, calls in calls_by_device(group.aggregates).items():
+        for device, numbered in calls_by_device(group.aggregates).items():
+            calls = tuple(numbered.values())
             check_combinations(calls)
             arguments = [merged_in(call) for call in calls]
             complete = [merged for some in arguments if all(each.paths for each in some) for merged in some]
             if not complete:
                 continue
-            condition = self.scope((), [], self.series, partial(tested.of_device, device))
+            condition = self.condition_scope(partial(tested.of_device, device))
             own = {path: known[path] for merged in complete for path in merged.paths}
             own |= {series.path: series for series in condition.series}
             kinds |= condition.kinds
-            devices.append(replace(condition, series=tuple(own.values()), kinds=kinds, aggregates=tuple(calls)))
+            tested_device = replace(condition, series=tuple(own.values()), kinds=kinds)
+            devices.append(replace(tested_device, aggregates=calls, call_numbers=tuple(numbered)))
         series = {each.path: each for scope in (group, *devices) for each in scope.series}
         if not devices:
             # No device has all series of a call. The group still has its row.
@@ -471,7 +501,7 @@ class _QueryBinder(ScopeBinder):
         A part is a device of ALIGN BY DEVICE, or a group of GROUP BY TAGS. `of_parts` returns the series of a path in
         each part, and `names` returns their names in the columns.
         """
-        outputs = [each for item in items for each in self._labelled(item, names)]
+        outputs = self._outputs(items, names)
         if not outputs and self.rules.needs_match:
             raise ExpressionRefused("none of the selected measurements exists in any of the devices")
         outputs = self._cut(outputs)
@@ -503,7 +533,18 @@ class _QueryBinder(ScopeBinder):
         """Return the selected items except the time, which each row has anyway."""
         return [item for item in self.query.items if not isinstance(item.expression, Time)]
 
-    def _labelled(self, item: Item, choices: Choices) -> Outputs:
+    def _outputs(self, items: Sequence[Item], choices: Choices) -> Outputs:
+        """Return the columns of all items, including those of nulls that `Query.keeps_missing` asks for."""
+        outputs: Outputs = []
+        for item in items:
+            if columns := self._labelled(item, choices):
+                outputs += columns
+            elif self.query.keeps_missing:
+                missing = self._labelled(Item(item.expression), lambda path: choices(path) or self.stand_ins(path))
+                outputs += [(item.alias, None)] if missing and item.alias else [(label, None) for label, _ in missing]
+        return outputs
+
+    def _labelled(self, item: Item, choices: Choices) -> list[tuple[str, Expression]]:
         found = self.expanded(item.expression, choices)
         if item.alias is not None and len(found) > 1:
             what = "result column" if self.query.levels or self.query.tags else "time series"
@@ -544,7 +585,8 @@ class _QueryBinder(ScopeBinder):
                 "ALIGN BY DEVICE: the data types of the same measurement column should be the same across devices. "
                 f"{label} is {listed}. Select these devices in separate queries"
             )
-        only = next(iter(found), DataType.TEXT)
+        is_missing = all(scope.outputs[place] is None for scope in scopes)
+        only = next(iter(found), DataType.DOUBLE if is_missing else DataType.TEXT)
         return OutputColumn(label, stored_as(only), only if isinstance(only, LogicalType) else None)
 
     def _bound(
@@ -564,14 +606,15 @@ def _with_common_types(scope: Scope, columns: Sequence[OutputColumn]) -> Scope:
     return replace(scope, converted=frozenset(places)) if places else scope
 
 
-def _by_label(outputs: Outputs, path_text: PathText, *taken: str) -> dict[str, Expression]:
+def _by_label(outputs: Outputs, path_text: PathText, *taken: str) -> dict[str, Expression | None]:
     """Return the distinct selected expressions by column name.
 
     Raises if two different columns have the same name. `taken` has the names of other columns.
     """
-    found: dict[str, Expression] = {}
+    found: dict[str, Expression | None] = {}
     for label, expression in outputs:
         known = found.setdefault(label, expression)
-        if label in taken or (known is not expression and text_of(known, path_text) != text_of(expression, path_text)):
+        texts = {each and text_of(each, path_text) for each in (known, expression) if known is not expression}
+        if label in taken or len(texts) > 1:
             raise ExpressionRefused(f"two columns are called {label}: give one another name with AS")
     return found

@@ -24,7 +24,6 @@ from iotdb_cluster.server.query.rows import DataTypes, Rows, RowsByDevice, conca
 from iotdb_cluster.server.query.scan.devices import DeviceCursor
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.whole_devices import SMALL_OFFER, Offers
-from iotdb_cluster.sql.tree import FillMethod
 from iotdb_cluster.storage.columns.frames import Column, ranges
 from iotdb_cluster.storage.columns.values import TIME
 from iotdb_cluster.types.devices import RowChoice, RowLimit
@@ -132,14 +131,8 @@ class DeviceBatches:
         return self._sorted_and_filled(scope, rows)
 
     def _sorted_and_filled(self, scope: Scope, rows: RowsByDevice) -> RowsByDevice:
-        """Apply ORDER BY and FILL to the rows of each device.
-
-        Linear FILL needs the order of time, so it runs before the sort. Previous FILL runs after the sort.
-        Except with previous FILL, the rows are not sorted here if the rows of all devices are sorted together later.
-        """
+        """Apply FILL to the rows of each device while they are in order of time, and then ORDER BY."""
         fill, order = self._bound.query.fill, self._order
-        if fill is not None and fill.method is FillMethod.PREVIOUS:
-            return fill_devices(sorted_devices(rows, order.within_scope), fill, self._bound.filled_columns(scope))
         if fill is not None:
             rows = fill_devices(rows, fill, self._bound.filled_columns(scope))
         # A sort over all devices orders the rows of each one, too.

@@ -166,9 +166,9 @@ def _has_form(query: Query, rules: Rules) -> bool:
 
 
 def _has_own_series(query: Query) -> bool:
-    """Tell whether GROUP BY TAGS tests and combines only series of the same device, if it reads its devices apart."""
+    """Tell whether a query that reads its devices apart tests and combines only series of the same device."""
     paths = paths_in(query.where, *[item.expression for item in query.items])
-    return not (query.tags and needs_devices_apart(query) and _names_devices(paths))
+    return not (needs_devices_apart(query) and _names_devices(paths))
 
 
 def _names_devices(paths: Sequence[str]) -> bool:

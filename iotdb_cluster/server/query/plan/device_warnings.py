@@ -22,12 +22,15 @@ def is_of_several_devices(choices: Sequence[Expression]) -> bool:
     return any(_device_of(choice) != first for choice in choices)
 
 
-def warning_of_condition(path: Path, clause: str, query: Query, rules: Rules) -> str:
-    """Return the warning for a condition whose path stands for several devices. `clause` is WHERE or HAVING."""
+def warning_of_condition(path: Path, clause: str, query: Query, rules: Rules, *, is_apart: bool) -> str:
+    """Return the warning for a condition whose path stands for several devices.
+
+    `clause` is WHERE or HAVING. The condition `is_apart` if it is bound for a single device of a group.
+    """
     if query.levels and clause == "HAVING":
         members = "groups"
         remedy = "To test each group by itself, query it alone"
-    elif query.by_device or query.tags:
+    elif query.by_device or query.tags or (query.levels and is_apart):
         members = "devices"
         remedy = "To test each device by itself, write only the name of its measurement"
     else:
@@ -50,7 +53,7 @@ def warning_of_pairs(aggregate: Expression, query: Query, rules: Rules) -> str:
 def _by_device(query: Query, rules: Rules) -> str:
     clause = "GROUP BY DEVICE" if rules.has_2020_syntax else "ALIGN BY DEVICE"
     if query.levels:
-        return f"replace GROUP BY LEVEL by GROUP BY TAGS or {clause}"
+        return f"replace GROUP BY LEVEL by {clause}"
     return f"add {clause}"
 
 

@@ -161,14 +161,14 @@ class MergedClasses:
 
 
 def _shares_of(group: Scope) -> Sequence[Scope]:
-    """Return a scope for each sample that adds to a group. It has all aggregates, restricted to the sample's series."""
+    """Return a scope for each sample that adds to a group. Its aggregates have only the sample's series."""
     if group.devices:
         return [share for share in group.devices if share.where != NULL]
     series: dict[str, list[KnownSeries]] = {}
     for known in group.series:
         series.setdefault(split_series(known.path)[0], []).append(known)
     return [
-        Scope(group.rules, (), tuple(series[device]), group.kinds, (), tuple(calls))
+        Scope(group.rules, (), tuple(series[device]), group.kinds, (), tuple(calls.values()), call_numbers=tuple(calls))
         for device, calls in calls_by_device(group.aggregates).items()
     ]
 

@@ -15,7 +15,7 @@ from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.sql_types import kind_of, stored_as
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.operators.evaluate import Evaluated, filter_rows
-from iotdb_cluster.server.query.operators.fill import fill_gaps
+from iotdb_cluster.server.query.operators.fill import fill_gaps, fill_newest
 from iotdb_cluster.server.query.operators.sort import NEWEST_FIRST, SortColumn, materialize
 from iotdb_cluster.server.query.operators.streams import (
     Computed,
@@ -37,6 +37,7 @@ from iotdb_cluster.server.query.plan.explain import explain
 from iotdb_cluster.server.query.plan.last_rows import LastRows
 from iotdb_cluster.server.query.plan.row_order import RowOrder
 from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope
+from iotdb_cluster.server.query.plan.unmatched import unreadable_in_conditions
 from iotdb_cluster.server.query.predicates import all_of, time_range
 from iotdb_cluster.server.query.rows import DataTypes, Rows, empty_rows
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
@@ -91,19 +92,28 @@ class QueryPlanner:
         *,
         grants: frozenset[str] | None = None,
         needs_all_series: bool = False,
+        require_tested: Require = lambda paths: None,
     ) -> BoundQuery:
         """Find the series of the query and bind it to them.
 
         `may_read` filters the series, and without it all series count. `require` gets the series that will be read, and
         raises an error to refuse them. If these two functions restrict the user, `grants` must have the paths at and
         below which the user is not restricted. Unless `needs_all_series` is set, the scopes of a query about many
-        devices may have only sample devices. In that case, `require` is not called.
+        devices may have only sample devices. In that case, `require` is not called. `require_tested` gets the series
+        that a condition names, but that `may_read` has filtered out.
         """
+
+        def seen(catalog: Catalog) -> Catalog:
+            readable = _readable(catalog, may_read)
+            if may_read is not None:
+                require_tested(unreadable_in_conditions(query, catalog, readable))
+            return readable
+
         binder = Binder(query, self._rules, self._node.caches.of(StatementCache))
         by_classes = None
         if (query.by_device or query.levels or query.tags) and not needs_all_series:
             by_classes = ClassBinder(self._catalog, query, self._rules, binder.patterns)
-            sampled = await by_classes.bound(grants, lambda found: self._with_tags(query, _readable(found, may_read)))
+            sampled = await by_classes.bound(grants, lambda found: self._with_tags(query, seen(found)))
             if sampled is not None:
                 return sampled
         runs = RunFinder(self._catalog, binder.patterns, self._rules) if binder.may_read_runs else None
@@ -114,7 +124,7 @@ class QueryPlanner:
             return await self._bound_to_runs(binder, runs, may_read, require)
         if by_classes is not None:
             by_classes.remember(catalog)
-        catalog = _readable(catalog, may_read)
+        catalog = seen(catalog)
         if more := binder.device_patterns(catalog):
             catalog = {**catalog, **_readable(await self._catalog.matching(more, self._rules), may_read)}
         self._context.check()
@@ -358,19 +368,12 @@ class _Plan:
     def _raw_rows(self, order: RowOrder, types: DataTypes, scope: Scope) -> RowStream:
         """Return the rows of a scope that has no aggregates."""
         if order.within_scope == [NEWEST_FIRST] and self._can_read_backwards(scope):
-            return self._filled(scope, self._backwards(scope, order.scopes, types))
+            return self._filled_backwards(scope, self._backwards(scope, order.scopes, types))
         limit = None if order.within_scope else self._needed_rows
         return self._sorted_and_filled(scope, self._plain(scope, types, limit), order)
 
     def _sorted_and_filled(self, scope: Scope, stream: RowStream, order: RowOrder) -> RowStream:
-        """Apply ORDER BY and FILL to the rows of a scope.
-
-        Linear FILL needs the order of time, so it runs before the sort. Previous FILL runs after the sort.
-        Except with previous FILL, the rows are not sorted here if the rows of all scopes are sorted together later.
-        """
-        fill = self._query.fill
-        if fill is not None and fill.method is FillMethod.PREVIOUS:
-            return self._filled(scope, self._sorted(stream, order.within_scope))
+        """Apply FILL to the rows of a scope while they are in order of time, and then ORDER BY."""
         stream = self._filled(scope, stream)
         # A sort over all scopes orders the rows of each one, too.
         return stream if order.across_scopes else self._sorted(stream, order.within_scope)
@@ -422,7 +425,21 @@ class _Plan:
         """
         if self._query.fill_at or scope.needs_all_rows or needs_all_rows(scope.where):
             return False
+        fill = self._query.fill
+        if fill is not None and fill.method is FillMethod.PREVIOUS and self._query.limit is None:
+            return False
         return not scope.labels or (self._needed_rows is not None and scope.where is None)
+
+    def _filled_backwards(self, scope: Scope, stream: RowStream) -> RowStream:
+        """Apply FILL to rows that come newest first."""
+        query = self._query
+        if query.fill is None or query.fill.method is not FillMethod.PREVIOUS:
+            return self._filled(scope, stream)
+        assert query.limit is not None, "only a query with a limit is read backwards"
+        # A column without a series would make the search for its previous value read all rows.
+        places = [place for place, output in enumerate(scope.outputs, len(scope.labels)) if output is not None]
+        step = partial(fill_newest, stream, query.offset + query.limit, places, query.fill.within, self._context)
+        return Computed(stream.data_types, [step], stream.close)
 
     def _backwards(self, scope: Scope, scopes: Sequence[Scope], types: DataTypes) -> RowStream:
         def between(first: int, last: int) -> RowStream:

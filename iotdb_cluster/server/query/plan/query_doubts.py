@@ -8,13 +8,9 @@ from collections.abc import Iterator
 from iotdb_cluster.server.query.functions.weighted import Weighted
 from iotdb_cluster.server.query.plan.scopes import BoundQuery
 from iotdb_cluster.server.query.plan.weighted_clauses import calls_of, range_of
-from iotdb_cluster.sql.tree import FillMethod, SortBy, SortKey
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import TAG
 
-_LATER_VALUES = (
-    "FILL(previous) runs after ORDER BY, so in this order it would fill gaps with values from later times. Use ORDER "
-    "BY time ASC. For another order, store the filled rows with SELECT INTO, and sort those"
-)
 _MOST_NAMED_KEYS = 10
 
 
@@ -22,34 +18,23 @@ def doubts_about(bound: BoundQuery) -> list[str]:
     """Return all doubts that are known before any point is read, including those that the binding has found."""
     if not bound.scopes:
         return list(bound.warnings)
-    return [*bound.warnings, *_open_end(bound), *_fill_order(bound), *_unknown_tags(bound)]
+    return [*bound.warnings, *_unbounded_range(bound), *_unknown_tags(bound)]
 
 
-def _open_end(bound: BoundQuery) -> Iterator[str]:
+def _unbounded_range(bound: BoundQuery) -> Iterator[str]:
+    """Doubt a held value in a query without any bound. A range with only a lower bound means "until now"."""
     if bound.query.grouping is not None or not bound.scopes[0].aggregates:
         return
     carrying = [call for call in calls_of(bound.query) if call.name != Weighted.INCREASE]
-    if carrying and not range_of(bound.scopes[0], bound.times, has_windows=False).has_end:
-        yield (
-            f"the time range has no end, so {carrying[0].written} would count the last value of a series that has "
-            "stopped for all of 'max_gap' (by default a day). End the range in WHERE: with time <= now() to count "
-            "until the present, or with the time of the last point to stop there"
-        )
-
-
-def _fill_order(bound: BoundQuery) -> Iterator[str]:
-    query = bound.query
-    if query.fill is None or query.fill.method is not FillMethod.PREVIOUS:
+    if not carrying:
         return
-    has_single_rows = bound.scopes[0].aggregates and query.grouping is None
-    # Each device is filled by itself, so the order of the devices does not matter.
-    keys = [key for key in query.order if key.by is not SortBy.DEVICE]
-    if keys and not has_single_rows and not _is_ascending_time(keys[0]):
-        yield _LATER_VALUES
-
-
-def _is_ascending_time(key: SortKey) -> bool:
-    return key.by is SortBy.TIME and not key.descending
+    within = range_of(bound.scopes[0], bound.times)
+    if (within.start, within.end) == (LEAST_TIME, GREATEST_TIME):
+        yield (
+            f"the query has no time range, so {carrying[0].written} would count the last value of a series that has "
+            "stopped for all of 'max_gap' (by default a day). To stop at the last point, add WHERE time <= with its "
+            "timestamp, which max_time returns. If the last value still holds, add WHERE time <= now()"
+        )
 
 
 def _unknown_tags(bound: BoundQuery) -> Iterator[str]:

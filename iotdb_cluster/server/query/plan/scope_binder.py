@@ -38,6 +38,7 @@ from iotdb_cluster.sql.tree import ConditionGroups, Query
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.mixed_numbers import common_type
 from iotdb_cluster.types.paths import ROOT, node_of, nodes_of, series_path, split_series
+from iotdb_cluster.types.patterns import is_wildcard
 from iotdb_cluster.types.schema import DataType
 
 MAX_MATCHES = 250_000
@@ -120,13 +121,16 @@ class ScopeBinder:
             raise ExpressionRefused("Raw data and aggregation hybrid query is not supported.")
         tested = control if isinstance(query.grouping, ConditionGroups) else None
         for clause, condition in (("WHERE", where), ("HAVING", having), ("GROUP BY CONDITION", tested)):
-            kind = None if condition is None else kind_of(condition, kinds)
-            if kind not in (DataType.BOOLEAN, None):
-                raise ExpressionRefused(
-                    f"The output type of the expression in {clause} clause should be BOOLEAN, "
-                    f"actual data type: {kind.name}."
-                )
+            _check_boolean(clause, condition, kinds)
         return Scope(self.rules, labels, series, kinds, tuple(outputs), aggregates, where, control, having, tuple(keys))
+
+    def condition_scope(self, compared: Choices) -> Scope:
+        """Build a scope that has only the condition of WHERE, for a single device of GROUP BY LEVEL or TAGS."""
+        where = self._clause("WHERE", self.query.where, compared, is_apart=True)
+        kinds, series = self._kinds_of(filter(None, [where]))
+        where = where and self._typed(where, kinds)
+        _check_boolean("WHERE", where, kinds)
+        return Scope(self.rules, (), series, kinds, (), where=where)
 
     # ---- paths
 
@@ -155,11 +159,26 @@ class ScopeBinder:
         groups: dict[str, dict[str, None]] = {}
         last = nodes_of(path.path)[-1]
         for series in self.matches(path.path, needed=True):
-            nodes = nodes_of(series.path)
-            kept = [node if at in (0, *self.query.levels) else "*" for at, node in enumerate(nodes[:-1])]
             name = "*" if "*" in last else split_series(self.shown(series, path.path))[1]
-            groups.setdefault(".".join([*kept, name]), {})[series.path] = None
+            groups.setdefault(self._level_name(series.path, name), {})[series.path] = None
         return [MergedSeries(tuple(paths), self.rules.path_text(name)) for name, paths in groups.items()]
+
+    def _level_name(self, path: str, measurement: str) -> str:
+        kept = [node if at in (0, *self.query.levels) else "*" for at, node in enumerate(nodes_of(path)[:-1])]
+        return ".".join([*kept, measurement])
+
+    def stand_ins(self, path: Path) -> list[Expression]:
+        """Return the series that a name without any match would stand for, to label its columns of nulls."""
+        query, name = self.query, nodes_of(path.path)[-1]
+        if is_wildcard(name):
+            return []
+        if query.tags:
+            return [MergedSeries((), self.rules.path_text(path.path))]
+        patterns = patterns_below(path.path, query.prefixes)
+        if query.levels:
+            groups = dict.fromkeys(self._level_name(pattern, name) for pattern in patterns)
+            return [MergedSeries((), self.rules.path_text(group)) for group in groups]
+        return list(map(Path, patterns[:1] if query.by_device else patterns))
 
     # ---- expressions
 
@@ -207,14 +226,16 @@ class ScopeBinder:
         """Tell whether GROUP BY LEVEL adds up a time-weighted call, in which a repeated path means one series."""
         return bool(self.query.levels) and call.name in TOTALLED and len(paths_in(call)) == 1
 
-    def _clause(self, clause: str, condition: Expression | None, choices: Choices) -> Expression | None:
+    def _clause(
+        self, clause: str, condition: Expression | None, choices: Choices, *, is_apart: bool = False
+    ) -> Expression | None:
         if condition is None:
             return None
 
         def noted(path: Path) -> Sequence[Expression]:
             found = choices(path)
             if is_of_several_devices(found):
-                self.warnings[warning_of_condition(path, clause, self.query, self.rules)] = None
+                self.warnings[warning_of_condition(path, clause, self.query, self.rules, is_apart=is_apart)] = None
             return found
 
         return self._condition(self._with_times(condition, choices), noted)
@@ -252,7 +273,7 @@ class ScopeBinder:
     def _only(self, expression: Expression, choices: Choices, clause: str) -> Expression | None:
         """Return the single expression that `expression` expands to, or None if a device lacks its series."""
         found = self.expanded(expression, choices)
-        if len(found) == 1 or (not found and self.query.by_device):
+        if len(found) == 1 or (not found and (self.query.by_device or self.query.keeps_missing)):
             return found[0] if found else None
         problem = "shouldn't refer to more than one timeseries." if found else "doesn't exist."
         (full,) = combinations(expression, lambda path: [Path(patterns_below(path.path, self.query.prefixes)[0])], 1)
@@ -339,6 +360,14 @@ class ScopeBinder:
         if call.name in AGGREGATES:
             kinds[call] = kind_of_aggregate(call, kinds, self.rules)
         return with_typed_constants(call, kinds, self.rules) if call.name in COMPARING else call
+
+
+def _check_boolean(clause: str, condition: Expression | None, kinds: dict[Expression, SqlType]) -> None:
+    kind = None if condition is None else kind_of(condition, kinds)
+    if kind not in (DataType.BOOLEAN, None):
+        raise ExpressionRefused(
+            f"The output type of the expression in {clause} clause should be BOOLEAN, actual data type: {kind.name}."
+        )
 
 
 def _common_kind(kinds: Sequence[SqlType]) -> SqlType:

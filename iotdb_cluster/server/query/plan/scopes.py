@@ -83,10 +83,12 @@ class Scope:
     converted: frozenset[int] = frozenset()
     """The positions of the outputs whose column has a wider type, because other scopes have other numeric types."""
     devices: tuple[Scope, ...] = ()
-    """The scopes of the single devices, if GROUP BY TAGS reads each device by itself.
+    """The scopes of the single devices, if GROUP BY LEVEL or TAGS reads each device by itself.
 
-    Each of them has the condition, and all aggregates in order.
+    Each of them has the condition, and the aggregates to which its device contributes.
     """
+    call_numbers: tuple[int, ...] = ()
+    """In the scope of such a single device, the position of each aggregate among those of its group."""
     aliases: frozenset[str] = frozenset()
     """The names that the query has written. SELECT LAST shows a series under its alias if the alias is among them."""
 
@@ -130,7 +132,13 @@ class Scope:
             having=moved(self.having),
             keys=tuple(map(moved, self.keys)),
             converted=self.converted,
+            call_numbers=self.call_numbers,
         )
+
+    @cached_property
+    def numbered_calls(self) -> Mapping[int, Call]:
+        """Return the aggregate calls by the positions of their results."""
+        return dict(zip(self.call_numbers or range(len(self.aggregates)), self.aggregates, strict=True))
 
     @cached_property
     def pushed(self) -> tuple[Predicate | None, Expression | None]:
@@ -157,7 +165,7 @@ class Scope:
         combination of them if the call has several merged arguments. Only `count_time` always appears once.
         """
         feeds: list[Feed] = []
-        for number, call in enumerate(self.aggregates):
+        for number, call in self.numbered_calls.items():
             merged = merged_in(call) if call.name != "count_time" else []
             for chosen in product(*[map(Path, each.paths) for each in merged]):
                 series = dict(zip(merged, chosen, strict=True))
@@ -375,7 +383,14 @@ class BoundQuery:
         return scope.scanned is None and (not scope.rules.keeps_empty_rows or scope.is_sparse)
 
     def filled_columns(self, scope: Scope) -> dict[int, OutputColumn]:
-        """Return the columns of a scope that FILL changes, by their position."""
+        """Return the columns of a scope that FILL changes, by their position.
+
+        These include the keys of ORDER BY that are also outputs, so that rows are sorted by the values that they show.
+        """
         # If paths need a match, a series that a device lacks is not one whose values are null.
         outputs = enumerate(scope.outputs, len(scope.labels))
-        return {at: self.distinct[at] for at, output in outputs if output is not None or not scope.rules.needs_match}
+        filled = {at: self.distinct[at] for at, output in outputs if output is not None or not scope.rules.needs_match}
+        for at, key in enumerate(scope.keys, len(self.distinct)):
+            if key is not None and key in scope.outputs:
+                filled[at] = self.distinct[len(scope.labels) + scope.outputs.index(key)]
+        return filled

@@ -1,4 +1,4 @@
-"""Divides a group of GROUP BY TAGS into its devices.
+"""Divides a group of GROUP BY TAGS or LEVEL into its devices.
 
 Each device is then tested against the condition separately, and combines only its own series.
 
@@ -51,8 +51,8 @@ def needs_devices_apart(query: Query) -> bool:
     return bool(paths_in(query.where)) or any(len(paths_in(item.expression)) > 1 for item in query.items)
 
 
-def calls_by_device(calls: Sequence[Call]) -> dict[str, list[Call]]:
-    """Return a copy of all aggregate calls for each device, restricted to the series of the device's machine.
+def calls_by_device(calls: Sequence[Call]) -> dict[str, dict[int, Call]]:
+    """Return the aggregate calls of each device by their positions, restricted to the series of the device's machine.
 
     A machine is the prefix of a device's path that FROM and wildcards have matched. If a device lacks the series of
     one path of a call, that path has no series in the device's copy. A call such as `avg(outlet.t - inlet.t)` belongs
@@ -62,9 +62,6 @@ def calls_by_device(calls: Sequence[Call]) -> dict[str, list[Call]]:
     merged = dict.fromkeys(series for call in calls for series in merged_in(call))
     parts = {series: _DevicePart.of(series.name) for series in merged}
     of_machines = {series: part.by_machine(series.paths) for series, part in parts.items()}
-    devices = dict.fromkeys(
-        split_series(path)[0] for call in calls for series in merged_in(call)[:1] for path in series.paths
-    )
 
     def paths_for(device: str, series: MergedSeries, first: MergedSeries) -> Sequence[str]:
         if parts[series].matching != parts[first].matching:
@@ -79,11 +76,15 @@ def calls_by_device(calls: Sequence[Call]) -> dict[str, list[Call]]:
         own = {series: replace(series, paths=tuple(paths_for(device, series, every[0]))) for series in every}
         return replace(call, arguments=tuple([replaced(argument, own) for argument in call.arguments]))
 
-    return {device: [of_device(call, device) for call in calls] for device in devices}
+    by_device: dict[str, dict[int, Call]] = {}
+    for number, call in enumerate(calls):
+        for device in dict.fromkeys(split_series(path)[0] for series in merged_in(call)[:1] for path in series.paths):
+            by_device.setdefault(device, {})[number] = of_device(call, device)
+    return by_device
 
 
 class ConditionSeries:
-    """Finds, for each device of GROUP BY TAGS, the series that a path of WHERE stands for.
+    """Finds, for each device of GROUP BY TAGS or LEVEL, the series that a path of WHERE stands for.
 
     These are the series of the nearest machine that the device belongs to, where a machine is the prefix of a path that
     FROM and wildcards have matched. A path with several nodes is shared by all devices if no device belongs to one of
@@ -93,7 +94,7 @@ class ConditionSeries:
     def __init__(self, series: Callable[[Path], Sequence[Expression]], selected: Mapping[str, set[str]]) -> None:
         """Create the finder. `selected` has the devices of each selected path."""
         self._series = series
-        self._devices = {device for devices in selected.values() for device in devices}
+        self.devices = {device for devices in selected.values() for device in devices}
         self._matched_by_from = {
             device for path, devices in selected.items() if len(nodes_of(path)) == 1 for device in devices
         }
@@ -116,7 +117,7 @@ class ConditionSeries:
         """
         part = self._part_of(path.path)
         own = part.by_machine(each.path for each in self._series(path) if isinstance(each, Path))
-        machines = (machine for device in self._devices for machine in self._machines_of(device, path))
+        machines = (machine for device in self.devices for machine in self._machines_of(device, path))
         return own if len(nodes_of(path.path)) == 1 or any(machine in own for machine in machines) else None
 
     def _machines_of(self, device: str, path: Path) -> Iterator[_Nodes]:

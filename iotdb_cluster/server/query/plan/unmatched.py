@@ -1,11 +1,13 @@
 """Finds the names and paths of a SELECT that match no series. `statements/unmatched_paths.py` judges them."""
 
+from collections.abc import Iterator
+
 from iotdb_cluster.server.query.plan.scope_binder import patterns_below
 from iotdb_cluster.server.query.selection import Catalog, Unmatched
 from iotdb_cluster.sql.expressions import Path, paths_in
 from iotdb_cluster.sql.tree import Query
-from iotdb_cluster.types.paths import node_of, series_path
-from iotdb_cluster.types.patterns import BELOW
+from iotdb_cluster.types.paths import node_of, nodes_of, series_path, split_series
+from iotdb_cluster.types.patterns import BELOW, is_wildcard
 
 MOST_UNMATCHED = 10
 """The most names and paths of one statement that are looked up in the schema."""
@@ -35,3 +37,25 @@ def unmatched_in(query: Query, catalog: Catalog) -> tuple[Unmatched, ...]:
         empty = [own for own in by_path.values() if not any(map(catalog.get, own))]
         found += [Unmatched(tuple(own), is_series_name=False) for own in empty]
     return tuple(sorted(found, key=lambda each: not each.is_series_name)[:MOST_UNMATCHED])
+
+
+def unreadable_in_conditions(query: Query, catalog: Catalog, readable: Catalog) -> Iterator[str]:
+    """Yield the unreadable series that a condition names without wildcards, and so would silently take for null.
+
+    `readable` is the part of `catalog` that the user may read. A device that is left out of the result as a whole does
+    not count, as long as the name has a readable match in another one.
+    """
+    names = [name for name in paths_in(query.where, query.having, query.control) if not is_wildcard(nodes_of(name)[-1])]
+    if not names:
+        return
+    items = paths_in(*[item.expression for item in query.items])
+    selected = {split_series(path)[0] for name in items for path in _matches(name, query, readable)}
+    for name in names:
+        allowed = set(_matches(name, query, readable))
+        for path in _matches(name, query, catalog):
+            if path not in allowed and (not allowed or split_series(path)[0] in selected):
+                yield path
+
+
+def _matches(name: str, query: Query, catalog: Catalog) -> Iterator[str]:
+    return (series.path for pattern in patterns_below(name, query.prefixes) for series in catalog.get(pattern, ()))

@@ -52,7 +52,7 @@ def check_clauses(query: Query) -> None:
         )
 
 
-def range_of(scope: Scope, times: Predicate | None, *, has_windows: bool) -> QueryRange:
+def range_of(scope: Scope, times: Predicate | None) -> QueryRange:
     """Return the time range that WHERE describes.
 
     Raises an SQL error (401) if the condition is not a single time range.
@@ -67,7 +67,7 @@ def range_of(scope: Scope, times: Predicate | None, *, has_windows: bool) -> Que
             first, start = max(first, time + (op is CompareOp.GT)), max(start, time)
         if op in (CompareOp.LT, CompareOp.LTEQ, CompareOp.EQ):
             last, end = min(last, time - (op is CompareOp.LT)), min(end, time)
-    return QueryRange(first, last, start, end, has_end=has_windows or end != GREATEST_TIME)
+    return QueryRange(first, last, start, end)
 
 
 def _comparisons(condition: Predicate | None) -> Iterator[tuple[CompareOp, int]]:

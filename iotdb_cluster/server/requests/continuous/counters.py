@@ -41,7 +41,8 @@ _CAUSES = {
 }
 """The loss cause for each assumption that `increase` can make about a counter.
 
-A SELECT warns of these assumptions. A continuous query has nobody to warn, so it stores them as losses.
+A SELECT warns of these assumptions. A continuous query has nobody to warn, so it stores them as losses. The doubtful
+ones have a cause of their own, which raises an alarm.
 """
 
 _CallsBySource = Mapping[str, Sequence[WeightedCall]]
@@ -119,14 +120,24 @@ class RunCounters:
             return []
         return [MarkedSpan(min(distant), max(distant))]
 
+    def earlier_doubts(self) -> list[MarkedSpan]:
+        """Return the time range of the steps before the run that its own readings have shown to be doubtful.
+
+        The results of those steps were computed while they still looked right.
+        """
+        times = [time for time in self._reader.assumptions.earlier_doubts if time < self._start]
+        return [MarkedSpan(min(times), max(times))] if times else []
+
     def losses(self) -> Iterator[Loss]:
         """Yield a loss record for each kind of guess about a counter, such as a restart, and for unknown increases.
 
         A loss record says that some results may be wrong or missing. Call this after all source series of the run were
         computed.
         """
-        assumed = {cause: self._reader.assumptions.times.get(assumption) for assumption, cause in _CAUSES.items()}
-        for cause, by_source in (assumed | self._unknown_rises).items():
+        assumptions = self._reader.assumptions
+        assumed = [(cause, assumptions.times.get(assumption)) for assumption, cause in _CAUSES.items()]
+        doubted = [(LossCause.LEFT_OUT, by_source) for by_source in assumptions.doubted.values()]
+        for cause, by_source in (*assumed, *doubted, *self._unknown_rises.items()):
             if by_source:
                 firsts, lasts = zip(*by_source.values(), strict=True)
                 yield Loss(self._query.name, cause, names_of(list(by_source)), min(firsts), max(lasts))

@@ -1,7 +1,7 @@
 """Executes the SQL statements of sessions: queries, and changes of data and accounts."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
@@ -120,7 +120,9 @@ class Statements:
         except SqlError as refusal:
             if tree_code is not None and isinstance(refusal, SqlTreeRefused):
                 refusal.code = tree_code
-            _extend(refusal, advice_on_dialect(parse_with, session.rules, is_guarded=session.kind is ClientKind.TOOL))
+            _extend(
+                refusal, advice_on_dialect(text, parse_with, session.rules, is_guarded=session.kind is ClientKind.TOOL)
+            )
             raise
 
     async def admit(self, statement: sql.Statement, session: Session) -> None:
@@ -277,7 +279,7 @@ class Statements:
             statement.query if isinstance(statement, ExplainQuery) else statement, bound, session
         )
         if bound.unmatched and session.is_guarded:
-            warnings += await UnmatchedPaths(self._node, session, planner.catalog).check(bound.unmatched)
+            warnings += await UnmatchedPaths(self._node, session, planner.catalog, is_query=True).check(bound.unmatched)
         warnings += warn_or_refuse([*doubts, *doubts_about(bound)], is_guarded=session.is_guarded)
         context.assumptions.check = partial(_check_assumptions, context, session)
         if isinstance(statement, ExplainQuery) and statement.counts_changes:
@@ -305,6 +307,8 @@ class Statements:
         """Bind a query to the series that the user may read."""
         permissions, rules = Permissions(self._node, session), session.rules
         query = statement.query if isinstance(statement, ExplainQuery) else statement
+        if session.is_guarded and not rules.needs_match:
+            query = replace(query, keeps_missing=True)
         hides = rules.hides_unreadable and not permissions.is_unlimited
         # A refusal names a series, so series that the user may not see are left out in every dialect.
         found = permissions.on_paths(READ_TIMESERIES) if hides else permissions.visible()
@@ -315,10 +319,14 @@ class Statements:
                 (lambda paths: None) if rules.hides_unreadable else partial(permissions.require, READ_TIMESERIES),
                 grants=None if permissions.is_unlimited else frozenset(permissions.places(READ_TIMESERIES)),
                 needs_all_series=isinstance(statement, ExplainQuery) or bool(query.into),
+                require_tested=partial(_require_listed, permissions),
             )
         except PathUnmatched as refusal:
             if session.is_guarded:
-                _extend(refusal, await UnmatchedPaths(self._node, session, planner.catalog).advice(refusal.pattern))
+                _extend(
+                    refusal,
+                    await UnmatchedPaths(self._node, session, planner.catalog, is_query=True).advice(refusal.pattern),
+                )
             raise
 
     def change(self, session: Session, text: str = "") -> UpdateExecutor:
@@ -408,6 +416,11 @@ def _plans_change(statement: sql.Statement) -> bool:
     return isinstance(statement, sql.ExplainEffects) or (isinstance(statement, Query) and bool(statement.into))
 
 
+def _require_listed(permissions: Permissions, paths: Iterable[str]) -> None:
+    """Raise `NotPermitted` for the unreadable series that the user may see. The hidden ones count as absent."""
+    permissions.require(READ_TIMESERIES, filter(permissions.visible(), paths))
+
+
 def _extend(error: RequestError, advice: str) -> None:
     error.message += advice
     error.args = (error.message,)
@@ -420,7 +433,7 @@ def _check_assumptions(context: QueryContext, session: Session) -> None:
 
 def _with_assumptions(answer: Answer, context: QueryContext, session: Session) -> Answer:
     """Return the result with a warning for each kind of guess made so far, such as a counter's restart."""
-    if not context.assumptions.times:
+    if not (context.assumptions.times or context.assumptions.doubted):
         return answer
     assumed = context.assumptions.warnings(session.rules, context.zone, context.precision)
     return replace(answer, warnings=[*answer.warnings, *assumed])

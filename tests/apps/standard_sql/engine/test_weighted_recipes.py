@@ -16,7 +16,7 @@ END = START + 90 * MINUTE
 CALLS = {
     "A time-weighted mean": "time_weighted_avg(power)",
     "Energy from power": "time_weighted_sum(power, 'method'='linear', 'unit'='1h')",
-    "A counter's increase": "increase(strokes)",
+    "A counter's increase": "increase(strokes, 'restarts'='true')",
     "Time in each state": "time_in_state(state, 'value'='run', 'unit'='1m')",
 }
 TIMES = {
@@ -56,6 +56,6 @@ def test_the_recipe_for_counters_agrees_with_the_oracle_at_each_kind_of_step(dat
     points = [(START + week * 7 * DAY, reading) for week, reading in enumerate(readings)]
     values = [f"({time}, 'a', {reading})" for time, reading in points]
     database.execute(f"INSERT INTO $.press(time, line, strokes) VALUES {', '.join(values)}")
-    call = WeightedCall("increase", "strokes")
+    call = WeightedCall("increase", "strokes", accepts_restarts=True)
     expected = [call.result(points, Stretch.half_open(time, time + 1)) for time, _ in points]
     assert expected == [rise for _, _, rise in database.rows(recipe("A counter's increase"))]

@@ -27,7 +27,7 @@ TOO_LARGE = "large"
 WEIGHTED = (
     WeightedCall("time_weighted_sum", "*", max_gap=25_000),
     WeightedCall("time_weighted_sum", "*", max_gap=100_000, is_linear=True),
-    WeightedCall("increase", "*", max_gap=60_000),
+    WeightedCall("increase", "*", max_gap=60_000, accepts_restarts=True),
 )
 
 
@@ -203,7 +203,12 @@ def test_the_same_holds_for_meters_that_bridge_gaps_and_skip_readings(seed, monk
     monkeypatch.setattr(weighted, "DEFAULT_GAP_NS", 15 * 10**9)
     monkeypatch.setattr(pending_windows, "_FAR_BEHIND_S", 15)
     monkeypatch.setattr(reach, "RISE_GAP_NS", 45 * 15 * 10**9)
-    assert right_results(seed, call=WeightedCall("increase", "s", bad_value=3 if seed % 2 else None)) > 0
+    assert (
+        right_results(
+            seed, call=WeightedCall("increase", "s", bad_value=3 if seed % 2 else None, accepts_restarts=True)
+        )
+        > 0
+    )
 
 
 def report_no_loss(patch):
