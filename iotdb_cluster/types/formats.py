@@ -97,6 +97,9 @@ class Feature(Enum):
 
     RECORDED_RENAMES = FORMAT_14, "renames"
 
+    REFILLS_BY_SERIES = FORMAT_14, "losses of continuous queries that a merge withdraws series by series"
+    DOUBTFUL_STEPS = FORMAT_14, "losses of continuous queries about the doubtful steps of counters"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

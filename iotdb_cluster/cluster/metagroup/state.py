@@ -533,7 +533,11 @@ class MetaState:
                 pipes = pipes.with_incomplete(record)
             queries = queries.with_merged(record)
         if change.refilled:
-            queries = queries.after_refill(change, keeps_unfilled=supports(self.format, Feature.PARTIAL_REFILLS))
+            queries = queries.after_refill(
+                change,
+                keeps_unfilled=supports(self.format, Feature.PARTIAL_REFILLS),
+                by_series=supports(self.format, Feature.REFILLS_BY_SERIES),
+            )
         return replace(self, pipes=pipes)._with_queries(queries)
 
     def _after_expiry(self, change: ExpiryAllowed) -> MetaState:

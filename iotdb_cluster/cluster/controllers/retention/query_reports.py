@@ -19,13 +19,17 @@ _CAUSES = {
     ),
     LossCause.GAP_TOO_LONG: "a rise of {} is left out, because the gap before it is too long",
     LossCause.READING_EXPIRED: "a rise of {} is unknown, because a reading next to it has expired",
+    LossCause.DOUBTFUL_STEP: (
+        "increase has left out steps of {} that look like bad readings. DELETE these readings, or run the query as a "
+        "SELECT, whose message shows the call that fits the meter"
+    ),
     LossCause.RESTART_ASSUMED: "notice: increase has assumed a restart of {}",
     LossCause.LEAP_NOT_COUNTED: "notice: increase has not counted a leap of {} across zero",
     LossCause.FIRST_READING: "notice: {} is new, or its earlier readings have expired and left no result",
     LossCause.NO_RESTART_ASSUMED: (
         "notice: increase has counted a large step of the negative total {} towards zero as a rise. If the meter "
-        "counts downwards and has restarted, the result is wrong: use -increase(-s). If it never restarts, "
-        "add 'restarts'='false'"
+        "counts downwards and has restarted, the result is wrong: use -increase(-s, 'restarts'='true'). "
+        "If it never restarts, add 'restarts'='false'"
     ),
     LossCause.DEVICES_MIXED: "{}. If the query is right as it is, clear this loss",
     LossCause.MIX_CONFIRMED: "notice: it is confirmed that the query means this: {}",

@@ -268,7 +268,9 @@ class ContinuousQueries:
             changed.append(query._replace(upkeep=upkeep, run_changes=query.run_changes.with_lost(reached)))
         return self._with(changed)
 
-    def after_refill(self, change: RangesChanged, *, keeps_unfilled: bool) -> ContinuousQueries:
+    def after_refill(
+        self, change: RangesChanged, *, keeps_unfilled: bool, by_series: bool = False
+    ) -> ContinuousQueries:
         """Return the state after `restore --merge` has brought back the points of lost files.
 
         The queries compute the restored time ranges again. Their `POINTS_MISSING` loss records for these ranges are
@@ -277,6 +279,7 @@ class ContinuousQueries:
 
         With `keeps_unfilled`, so do the parts of a loss record in which no series has got the lost points back. If a
         DELETE has caused the loss there, and has left its window without points, no computation finds it either.
+        With `by_series`, that is decided for each series of the loss. Both depend on the format of the log entry.
         """
         after = self._with_mended(
             change.database, change.refilled, lambda record: record.is_lost_file and record.id not in change.also_lost
@@ -295,11 +298,34 @@ class ContinuousQueries:
         expiries = [time for rule, time in self.expired if overlap(sources, [rule.removesuffix(BELOW) + BELOW])]
         withdrawn = [loss for loss in refilled if all(loss.first > time for time in expiries)]
         after = replace(after, losses=tuple(loss for loss in self.losses if loss not in withdrawn))
-        if keeps_unfilled:
+        if by_series:
+            after = after._with_losses([part for loss in withdrawn for part in after._unfilled_parts(loss)])
+        elif keeps_unfilled:
             unfilled = [span for record in mended for span in record.unmended_spans()]
             parts = [(loss, span) for loss in withdrawn for span in within(unfilled, MarkedSpan(loss.first, loss.last))]
             after = after._with_losses([loss._replace(first=span.first, last=span.last) for loss, span in parts])
         return after.after_changes(PointsChanged(change.database, tuple(spans)), notes_late=True)
+
+    def _unfilled_parts(self, loss: Loss) -> list[Loss]:
+        """Return a loss record for each series of a loss, and each of its time ranges in which points are missing.
+
+        If the loss has too many series to name them, it stays wherever any source of its query may lack points.
+        """
+        records = self.incomplete
+        unfilled = {
+            spelling: [span for record in records for span in record.spans_of(path)]
+            for spelling, path in loss.named_series.items()
+        }
+        if not unfilled:
+            reads = self.named(loss.owner).reads
+            unfilled[loss.detail] = [
+                span for record in records for each in reads for span in record.spans_of_some(each)
+            ]
+        return [
+            loss._replace(detail=detail, first=span.first, last=span.last)
+            for detail, spans in unfilled.items()
+            for span in within(spans, MarkedSpan(loss.first, loss.last))
+        ]
 
     def _with_mended(
         self, database: str, mended: Sequence[SeriesTimes], may_mend: Callable[[IncompleteRecord], bool]

@@ -91,6 +91,16 @@ class IncompleteRecord:
         spans = [one.span for one in self.ranges if one.parsed.matches(series)]
         return subtracted(spans, [one.span for one in self.mended if one.parsed.matches(series)]) if spans else []
 
+    def spans_of_some(self, pattern: str) -> list[MarkedSpan]:
+        """Return the time ranges in which some series that match a pattern may still lack points."""
+
+        def covers(mended: str) -> bool:
+            is_above = mended.endswith(BELOW) and pattern.startswith(f"{mended.removesuffix(BELOW)}.")
+            return is_above or mended in (pattern, self.database + BELOW)
+
+        spans = [one.span for one in self.ranges if overlap([one.pattern], [pattern])]
+        return subtracted(spans, [one.span for one in self.mended if covers(one.pattern)])
+
     def unmended_spans(self) -> list[MarkedSpan]:
         """Return the time ranges in which all series of this record still lack points."""
         return subtracted([one.span for one in self.ranges], [one.span for one in self.mended])

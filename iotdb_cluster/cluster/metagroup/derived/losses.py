@@ -4,12 +4,14 @@ SHOW CQ LOSSES and SHOW PIPE LOSSES list them. A pipe replicates a database from
 the *centre*.
 """
 
+import re
 from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from itertools import groupby
 from typing import NamedTuple
 
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, i64, text
+from iotdb_cluster.types.paths import stored_path
 from iotdb_cluster.types.spans import joined_if_near
 
 LOSSES_MAX = 32
@@ -19,6 +21,7 @@ A query's notices (losses that raise no alarm) are counted separately.
 """
 
 _SEVERAL = "several databases or series"
+_SERIES = re.compile(r"root(?:\.(?:[^.`, ]++|(?:`[^`]*+`)++))++")
 
 
 class LossCause(IntEnum):
@@ -75,6 +78,8 @@ class LossCause(IntEnum):
     """A counter reading was treated as its series' first, but an earlier one may have expired without a result."""
     NO_RESTART_ASSUMED = 45
     """A negative total has moved far towards zero, which has counted as a rise."""
+    DOUBTFUL_STEP = 46
+    """`increase` has left out steps that look like bad readings, because its call has no option 'restarts'."""
     OLD_ZONE_RULES = 50
     """The days of a query followed rules of its time zone that were outdated."""
     POINTS_MISSING = 60
@@ -123,6 +128,12 @@ class Loss(NamedTuple):
     """The database or the series that the loss concerns."""
     first: int
     last: int
+
+    @property
+    def named_series(self) -> dict[str, str]:
+        """The series that `detail` lists, as their paths by their spelling. Empty unless that list is complete."""
+        spellings = _SERIES.findall(self.detail)
+        return {text: stored_path(text) for text in spellings} if ", ".join(spellings) == self.detail else {}
 
     def encode(self) -> bytes:
         return text(self.owner) + bytes((self.cause,)) + text(self.detail) + i64(self.first) + i64(self.last)

@@ -120,14 +120,6 @@ class RunCounters:
             return []
         return [MarkedSpan(min(distant), max(distant))]
 
-    def earlier_doubts(self) -> list[MarkedSpan]:
-        """Return the time range of the steps before the run that its own readings have shown to be doubtful.
-
-        The results of those steps were computed while they still looked right.
-        """
-        times = [time for time in self._reader.assumptions.earlier_doubts if time < self._start]
-        return [MarkedSpan(min(times), max(times))] if times else []
-
     def losses(self) -> Iterator[Loss]:
         """Yield a loss record for each kind of guess about a counter, such as a restart, and for unknown increases.
 
@@ -136,7 +128,7 @@ class RunCounters:
         """
         assumptions = self._reader.assumptions
         assumed = [(cause, assumptions.times.get(assumption)) for assumption, cause in _CAUSES.items()]
-        doubted = [(LossCause.LEFT_OUT, by_source) for by_source in assumptions.doubted.values()]
+        doubted = [(LossCause.DOUBTFUL_STEP, by_source) for by_source in assumptions.doubted.values()]
         for cause, by_source in (*assumed, *doubted, *self._unknown_rises.items()):
             if by_source:
                 firsts, lasts = zip(*by_source.values(), strict=True)

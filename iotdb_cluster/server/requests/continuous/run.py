@@ -37,12 +37,13 @@ from iotdb_cluster.server.requests.sessions import Login, Session
 from iotdb_cluster.server.requests.widening import TypeChange, Widening
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.rules import CURRENT
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.patterns import BELOW, overlap
 from iotdb_cluster.types.plans import ChangePropertiesPlan, PlanKind, RefuseEarlierRunsPlan
 from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import TAG
-from iotdb_cluster.types.spans import ALL_TIMES
+from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan
 from iotdb_cluster.types.write_rules import writes_of_run
 
 log = structlog.get_logger()
@@ -153,11 +154,31 @@ class ContinuousQueryRun:
         return RunResult(
             next_window=windows.stop,
             warning=targets.describe_left_out(),
-            notes=notes._replace(losses=(*notes.losses, *mixes)),
+            notes=notes._replace(
+                losses=tuple(map(self._storable, (*notes.losses, *mixes))),
+                gaps=(*notes.gaps, *self._earlier_doubts(windows)),
+            ),
             deferred_from=empty.deferred_from,
             trusted_until=empty.trusted_until,
             refused=update.refused.record(),
             has_found_room=update.refused.has_found_room(targets.left_out),
+        )
+
+    def _earlier_doubts(self, windows: range) -> list[MarkedSpan]:
+        """Return the time range of the counters' steps before the run that its readings have shown to be doubtful.
+
+        The results of those steps were computed while they still looked right.
+        """
+        start = self._schedule.start_of(windows.start)
+        times = [time for time in self._context.assumptions.earlier_doubts if time < start]
+        return [MarkedSpan(min(times), max(times))] if times else []
+
+    # Delete when the minimum format is 14.
+    def _storable(self, loss: Loss) -> Loss:
+        """Return a loss with a cause that all nodes of the cluster know."""
+        is_known = supports(self._node.cluster.ready_state().format, Feature.DOUBTFUL_STEPS)
+        return (
+            loss if is_known or loss.cause is not LossCause.DOUBTFUL_STEP else loss._replace(cause=LossCause.LEFT_OUT)
         )
 
     def _losses_by_mixed_devices(self, parts: Sequence[BoundPart], windows: range) -> list[Loss]:

@@ -13,6 +13,7 @@ from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import (
     RangesChanged,
     SeriesTimes,
 )
+from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
 from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
 from iotdb_cluster.cluster.metagroup.derived.pipe_deletes import judge_surplus
 from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
@@ -127,3 +128,21 @@ def test_a_pipe_forgets_none_of_very_many_dropped_series():
     deletes = joined(MarkedSpan.of(SpanKind.DROPPED_SERIES, series) for series in dropped)
     assert NAMED_SPANS_MAX == len(deletes)
     assert [] == [series for series in dropped if removed_at_centre(deletes, series)]
+
+
+@pytest.mark.parametrize(
+    ("detail", "pattern", "kept"),
+    [
+        (SERIES, "root.a.other.**", [SERIES]),
+        (SERIES, "root.a.d.**", []),
+        (f"{SERIES}, root.a.`1, x`.s", "root.a.d.**", ["root.a.`1, x`.s"]),
+        (f"{SERIES}, root.a.`1, x`.s", "root.a.1, x.s", [SERIES]),
+        (f"{SERIES} and 5 more", "root.a.d.**", [f"{SERIES} and 5 more"]),
+        (f"{SERIES} and 5 more", "root.a.**", []),
+    ],
+)
+def test_a_refill_keeps_the_loss_of_each_series_that_it_has_not_refilled(detail, pattern, kept):
+    loss = Loss(QUERY.name, LossCause.POINTS_MISSING, detail, 10, 19)
+    refill = RangesChanged(DATABASE, refilled=(replace(RANGE, pattern=pattern),))
+    after = replace(knowing(LOST), losses=(loss,)).after_refill(refill, keeps_unfilled=True, by_series=True)
+    assert [loss._replace(detail=each) for each in kept] == list(after.losses)

@@ -1,12 +1,15 @@
 """Continuous queries with `increase`: rare readings, bad readings, and readings that expire."""
 
-from unittest.mock import patch
+from unittest.mock import PropertyMock, patch
 
 import pytest
 
+from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
 from iotdb_cluster.server.requests.continuous.reach import reach_of
 from iotdb_cluster.server.requests.statements import continuous_queries
+from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from tests.random_sql.weighted_oracle import DAY
+from tests.sim.cluster.node import SimNode
 from tests.sim.cluster.query_scene import QueryScene
 
 pytestmark = pytest.mark.slow
@@ -58,11 +61,41 @@ def test_a_rise_beyond_the_bound_is_a_loss():
     assert LOST == scene.problems()
 
 
+@pytest.mark.parametrize(("bad", "counted_at_first"), [(0, 0), (1_000, 1_000), (90_000, 84_780)])
+def test_a_bad_reading_is_left_out_and_listed_when_the_next_one_reveals_it(bad, counted_at_first):
+    scene = MeterScene()
+    scene.read({-6: 5_200, -5: 5_220, -4: bad})
+    scene.sql(statement())
+    assert (counted_at_first, []) == (scene.rises().get(-4, 0), scene.problems())
+    scene.read({-3: 5_240, -2: 5_249})
+    assert ({-5: 20, -2: 9}, LOST) == (scene.rises(), scene.problems())
+    assert any("look like bad readings. DELETE these readings" in reason for reason in scene.reasons())
+    scene.sql(f"DELETE FROM root.raw.d.s WHERE time = {scene.day(-4)}")
+    assert {-5: 20, -3: 20, -2: 9} == scene.rises()
+
+
+def test_a_cluster_of_the_previous_format_lists_a_bad_reading_with_a_cause_that_it_knows():
+    with patch.object(SimNode, "newest_format", PropertyMock(return_value=MINIMUM_FORMAT)):
+        scene = MeterScene()
+        scene.read({-4: 5_200, -3: 0, -2: 5_202})
+        scene.sql(statement())
+        assert {} == scene.rises()
+    assert {LossCause.LEFT_OUT} == {loss.cause for loss in scene.queries.losses}
+
+
+def test_a_daily_counter_raises_no_alarm():
+    scene = MeterScene()
+    for hour, rain in enumerate([(0, 0), (42, 3), (45, 3)]):
+        scene.read(dict(zip((-3, -2), rain, strict=True)), at_ms=hour * DAY // 24)
+    scene.sql(statement())
+    assert ({-3: 45, -2: 3}, []) == (scene.rises(), scene.problems())
+
+
 def test_daily_restarts_and_leaps_are_listed_without_an_alarm_until_the_query_is_dropped():
     scene = MeterScene()
     scene.read(dict.fromkeys(range(-4, -1), 0))
     scene.read({-4: 7, -3: 8, -2: -9_999}, at_ms=DAY // 2)
-    scene.sql(statement())
+    scene.sql(statement("increase(s, 'restarts'='true')"))
     assert {-4: 7, -3: 8} == scene.rises()
     assert [True, True, False] == ["restart" in reason for reason in scene.reasons()]
     assert ([], 0) == (scene.problems(), scene.rows("SHOW CQS")[0][-1])
@@ -73,7 +106,7 @@ def test_daily_restarts_and_leaps_are_listed_without_an_alarm_until_the_query_is
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("call", "rise", "is_listed"),
-    [("increase(s)", 0, True), ("-increase(-s)", -1_170, False)],
+    [("increase(s, 'restarts'='true')", 0, True), ("-increase(-s, 'restarts'='true')", -1_170, False)],
 )
 def test_a_negative_total_that_restarts_is_listed_with_its_remedy(call, rise, is_listed):
     scene = MeterScene(1)
@@ -81,7 +114,7 @@ def test_a_negative_total_that_restarts_is_listed_with_its_remedy(call, rise, is
     scene.read({-3: -1_170, -2: -1_170}, at_ms=DAY // 2)
     scene.sql(statement(call))
     assert rise == scene.rises().get(-2, 0)
-    assert is_listed == any("use -increase(-s)" in reason for reason in scene.reasons())
+    assert is_listed == any("use -increase(-s, 'restarts'='true')" in reason for reason in scene.reasons())
     assert [] == scene.problems()
 
 

@@ -5,11 +5,12 @@ from unittest.mock import AsyncMock, patch
 import pytest
 
 from iotdb_cluster.cluster.controllers.retention.continuous_queries import ContinuousQueryController
+from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import RangesChanged, SeriesTimes
 from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
 from iotdb_cluster.server.requests.deleted_times import delete_times
 from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
 from iotdb_cluster.types.spans import MarkedSpan
-from tests.sim.cluster.lost_files import LossScene, report_refill
+from tests.sim.cluster.lost_files import LossScene, report_ranges, report_refill
 from tests.sim.cluster.query_scene import FINE, FINE_MS
 
 pytestmark = pytest.mark.slow
@@ -90,6 +91,21 @@ def test_a_refill_of_one_window_leaves_the_loss_of_a_delete_in_the_next_one():
     report_refill(scene, "root.raw", MarkedSpan(refilled, incomplete - 1))
     assert scene.results_before == scene.results()
     assert [(LossCause.POINTS_MISSING, incomplete + 1, scene.windows[5])] == scene.losses()
+
+
+def test_a_refill_of_another_series_leaves_the_loss_of_a_delete():
+    scene = LossScene()
+    scene.delete(scene.windows[4] - 1, scene.windows[4] + 1)
+    scene.come_to_rest()
+    assert [(LossCause.POINTS_MISSING, scene.windows[3], scene.windows[5])] == scene.losses()
+    refilled = SeriesTimes("root.raw.other.**", scene.lost.first, scene.lost.last)
+    report_ranges(scene, RangesChanged("root.raw", refilled=(refilled,)))
+    assert scene.results_before == scene.results()
+    for time in (scene.windows[3], scene.windows[5] - 1):
+        assert any(first <= time < end for _, first, end in scene.losses())
+    scene.write("d", scene.lost_times)
+    report_refill(scene, "root.raw", scene.lost)
+    assert (scene.results_before, []) == (scene.results(), scene.losses())
 
 
 def test_a_refill_leaves_the_loss_of_a_late_point_that_has_expired_meanwhile():
