@@ -88,7 +88,6 @@ class Feature(Enum):
 
     ORDERED_REPLACEMENTS = FORMAT_12, "records that say whether a person has ordered a replacement"
 
-    OWNER_SECRET = FORMAT_13, "the demand for a secret by nodes that have no cluster_secret"
     RUN_CHANGES = FORMAT_13, "records of the points that were lost or restored during a run of a continuous query"
     PARTIAL_REFILLS = FORMAT_13, "losses of continuous queries that a merge withdraws only in part"
 

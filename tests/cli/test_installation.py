@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 
 from iotdb_cluster.cli.backup_commands import FAILED_AFTER_BACKUP
 from iotdb_cluster.cli.local.client_environment import write_client_environment
-from iotdb_cluster.cli.local.installation import ROOT_VARIABLE
+from iotdb_cluster.cli.local.installation import ROOT_VARIABLE, check_services_can_run
 from iotdb_cluster.cli.local.systemd_units import PACKAGE_PYTHON, UNITS, unit_text, write_units
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.errors import CommandRefused
@@ -37,6 +37,18 @@ def run(*arguments):
 
 def modes_in(directory):
     return {str(file.relative_to(directory)): stat.S_IMODE(file.stat().st_mode) for file in directory.rglob("*")}
+
+
+@pytest.mark.parametrize(
+    ("python", "package", "hidden"),
+    [
+        ("/root/.pyenv/bin/python3", "/opt/venv/iotdb_cluster", "/root/.pyenv/bin/python3"),
+        ("/opt/venv/bin/python3", "/home/anna/clone/iotdb_cluster", "/home/anna/clone/iotdb_cluster"),
+    ],
+)
+def test_no_service_is_installed_from_a_directory_that_its_sandbox_hides(python, package, hidden):
+    with pytest.raises(CommandRefused, match=f"could not use {hidden}, because their sandbox hides it"):
+        check_services_can_run(Path(python), Path(package))
 
 
 def test_init_writes_all_units_for_this_python(tmp_path):

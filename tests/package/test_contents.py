@@ -23,8 +23,9 @@ def test_the_package_has_the_tested_libraries_their_licences_the_idl_and_the_scr
     assert ["iotdb-cluster"] == [name for name, _ in shipped - tested]
 
     licenses = tmp_path / "usr/share/doc/iotdb-cluster/licenses"
-    assert shipped == versions_in((licenses / "INDEX").read_text(), r"^(\S+) (\S+):")
-    assert len(shipped) == len([each for each in licenses.iterdir() if each.is_dir() and any(each.iterdir())])
+    listed = versions_in((licenses / "INDEX").read_text(), r"^(\S+) (\S+):")
+    assert shipped < listed and {"python", "openssl", "libffi"} <= {name for name, _ in listed - shipped}
+    assert len(listed) == len([each for each in licenses.iterdir() if each.is_dir() and any(each.iterdir())])
     for file in [*PROJECT.glob("thrift/*.thrift"), *PROJECT.glob("sbin/*")]:
         assert file.read_bytes() == (tmp_path / "usr/share/iotdb-cluster" / file.relative_to(PROJECT)).read_bytes()
 

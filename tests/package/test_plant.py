@@ -16,8 +16,8 @@ from itertools import pairwise
 import pytest
 
 from iotdb_cluster.apps.backup.archive import open_archive
-from tests.package.building import PYTHON
-from tests.package.containers import network_of, wait_until
+from tests.package.building import PYTHON_HOME
+from tests.package.containers import network_of, on_host, wait_until
 from tests.package.sensors import DIRECT, PUBLISHED, START_MS
 from tests.project.pages import PROJECT
 
@@ -66,15 +66,15 @@ def test_the_life_of_a_plant(base, packages, tmp_path):
 
 
 def test_the_previous_release_upgrades_node_by_node(base, previous_package, packages, tmp_path):
-    """The package of 0.12.0 runs with the distribution's Python, which its processes keep until they restart."""
+    """The package of 0.13.0 needs a Python on the machine, which can go once its processes have restarted."""
     _, new = packages
     with network_of(base, tmp_path, [1, 2, 3, 5]) as machines:
         *nodes, server = machines
         first = nodes[0]
         for node in nodes:
+            on_host("cp", "-a", "--parents", PYTHON_HOME, node.root)
             install(node, previous_package)
         set_up_nodes(nodes)
-        first.words["GRANT INSERT_TIMESERIES"] = "GRANT WRITE_DATA"  # In this dialect, 0.12.0 knows only that name.
         set_up_subscriber(first, server)
 
         with running_sensors(server, first, tmp_path / "sensors") as sensors:
@@ -84,9 +84,10 @@ def test_the_previous_release_upgrades_node_by_node(base, previous_package, pack
             assert 0 == sensors.failures
 
         wait_until(lambda: "the upgrade is complete" in first.shell("iotdb-cluster status"), "the format has risen")
-        check_points(nodes, sensors.count)
         for node in nodes:
-            assert str(PYTHON) == node.shell(f"readlink /proc/{node.pid_of(NODE)}/exe").strip()
+            assert str(PYTHON_HOME) not in node.shell("cat /proc/[0-9]*/maps 2> /dev/null || true")
+            node.shell(f"rm -r {PYTHON_HOME}")
+        check_points(nodes, sensors.count)
 
 
 # ---- the steps

@@ -4,9 +4,11 @@ import os
 import pwd
 import shutil
 import subprocess
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+import iotdb_cluster
 from iotdb_cluster.cli.local.permit import write_permit
 from iotdb_cluster.cli.local.systemd_units import (
     SERVICE_CONF,
@@ -32,6 +34,10 @@ If it is set, the command only writes files, and they belong to the user who run
 
 UNIT_DIRECTORY = Path("/etc/systemd/system")
 START_COMMAND = "systemctl enable --now iotdb-cluster"
+
+HIDDEN_DIRECTORIES = ("/home", "/root", "/run/user", "/tmp", "/var/tmp", SERVICE_DATA_DIR)
+"""The directories that the sandbox of at least one unit hides."""
+_NOBODY = 65534
 
 
 class Installation:
@@ -65,6 +71,11 @@ class Installation:
                 f"{settings.bind_address} is no address of this machine: install the node on its own machine, or "
                 "give this one the address first"
             )
+        self._check_python()
+
+    def _check_python(self) -> None:
+        if self._is_real and not self.has_units:
+            check_services_can_run(Path(sys.executable), Path(iotdb_cluster.__file__).parent)
 
     def add_node(self, home: Path) -> list[str]:
         """Install the node whose `conf/` is in `home`. Returns what to tell the user.
@@ -95,6 +106,7 @@ class Installation:
 
         No unit is added if this command runs from the Debian package, and no user if `ROOT_VARIABLE` replaces `/`.
         """
+        self._check_python()
         lines = self._add_user() if self._is_real else []
         _make_public_directory(self.conf)
         if runs_from_package():
@@ -142,6 +154,26 @@ class Installation:
 
     def _placed(self, path: Path) -> Path:
         return self._root / path.relative_to("/")
+
+
+def check_services_can_run(python: Path, package: Path) -> None:
+    """Raise `CommandRefused` unless the services can run this interpreter, and import this project's `package` with it.
+
+    Only root may call this. The user of the node may not exist yet, and subscribers and pipes get a new user at each
+    start, so any user must be able to run the interpreter.
+    """
+    remedy = "Nothing was installed. Install Python and iotdb-cluster in /opt: see 'With systemd' in docs/deploy.md"
+    for path in (python, python.resolve(), package):
+        if any(path.is_relative_to(hidden) for hidden in HIDDEN_DIRECTORIES):
+            raise CommandRefused(f"the services could not use {path}, because their sandbox hides it. {remedy}")
+    command = [str(python), "-P", "-c", f"import ctypes, ssl, zlib, {package.name}"]
+    try:
+        subprocess.run(
+            command, user=_NOBODY, group=_NOBODY, extra_groups=[], cwd="/", env={}, capture_output=True, check=True
+        )
+    except (PermissionError, subprocess.CalledProcessError) as error:
+        cause = error.strerror if isinstance(error, OSError) else os.fsdecode(error.stderr).strip().rpartition("\n")[2]
+        raise CommandRefused(f"the services could not run {python} without root's rights: {cause}. {remedy}") from error
 
 
 def _make_public_directory(directory: Path) -> None:

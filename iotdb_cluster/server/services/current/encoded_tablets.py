@@ -5,7 +5,6 @@ each column in its encoding, then the bitmaps of empty cells. The result is the 
 The encodings are those of Apache TsFile.
 """
 
-import lzma
 import struct
 import zlib
 from collections.abc import Iterable, Iterator, Sequence
@@ -73,7 +72,7 @@ def plain_tablet(tablet: Tablet, encodings: Sequence[int], compression: int, max
             times=b"".join([times.read(DataType.INT64, encodings[0]), times.rest()]),
             values=b"".join([*map(values.read, stored, encodings[1:], strict=False), values.rest()]),
         )
-    except (IndexError, ValueError, OSError, struct.error, zlib.error, lzma.LZMAError) as error:
+    except (IndexError, ValueError, OSError, struct.error, zlib.error) as error:
         raise MalformedInput(f"{tablet.device}: the encoded tablet is damaged or cut off ({error})") from None
 
 
@@ -87,7 +86,7 @@ def _decompressed(data: bytes, compression: int, max_bytes: int) -> bytes:
     if compression == Compression.GZIP:
         plain = zlib.decompressobj(31).decompress(data, size + 1)
     elif compression == Compression.LZMA2:
-        plain = lzma.LZMADecompressor(lzma.FORMAT_XZ, _LZMA_MEMORY_BYTES).decompress(data, size + 1)
+        plain = _xz_decompressed(data, size + 1)
     elif compression in _ARROW_CODECS:
         codec = pa.Codec(_ARROW_CODECS[Compression(compression)])
         # Arrow does not say how much of the buffer it has filled. It has filled all if a smaller one is refused.
@@ -100,6 +99,17 @@ def _decompressed(data: bytes, compression: int, max_bytes: int) -> bytes:
     if len(plain) != size:
         raise ValueError(f"it does not decompress to {size} bytes")
     return plain
+
+
+def _xz_decompressed(data: bytes, max_bytes: int) -> bytes:
+    try:
+        import lzma  # A Python that was compiled by hand often lacks this module, and a node must still start.
+    except ImportError:
+        raise Unsupported(f"the Python of this node lacks the module lzma for such tablets: {_ADVICE}") from None
+    try:
+        return lzma.LZMADecompressor(lzma.FORMAT_XZ, _LZMA_MEMORY_BYTES).decompress(data, max_bytes)
+    except lzma.LZMAError as error:
+        raise ValueError(error) from error
 
 
 class _Columns:

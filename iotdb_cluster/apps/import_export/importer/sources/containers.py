@@ -1,9 +1,7 @@
 """Tells files apart by their first bytes, and unpacks archives and pipes into a temporary directory."""
 
-import bz2
 import fnmatch
 import gzip
-import lzma
 import re
 import struct
 import sys
@@ -12,6 +10,8 @@ import zlib
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
+from importlib import import_module
+from importlib.util import find_spec
 from io import BufferedIOBase
 from itertools import count, islice
 from pathlib import Path
@@ -37,11 +37,11 @@ _TSFILE = re.compile(rb"TsFile(?:[\x03-\x08]|00000\d|v0\.8)")
 
 The version tells it from a CSV heading that begins with that word.
 """
-DAMAGE = (
+DAMAGE: tuple[type[Exception], ...] = (
     zipfile.BadZipFile,
     gzip.BadGzipFile,
     zlib.error,
-    lzma.LZMAError,
+    *([import_module("lzma").LZMAError] if find_spec("_lzma") else []),
     EOFError,
     RuntimeError,
     ValueError,
@@ -50,7 +50,8 @@ DAMAGE = (
 )
 """The exceptions that the readers of archives raise for a bad file.
 
-A zip archive with a password or an unknown method gives `RuntimeError`.
+A zip archive with a password or an unknown method gives `RuntimeError`. A Python that was compiled by hand often lacks
+the modules `lzma` and `bz2`, so only the files that need them may depend on them.
 """
 
 
@@ -110,8 +111,16 @@ def chunks_of(file: IO[bytes] | BufferedIOBase) -> Iterator[bytes]:
     return iter(partial(file.read, CHUNK_BYTES), b"")
 
 
+def _bzip2_chunks(file: IO[bytes]) -> Iterator[bytes]:
+    import bz2
+
+    return chunks_of(bz2.BZ2File(file))
+
+
 def _xz_chunks(file: IO[bytes]) -> Iterator[bytes]:
     """Unpack all streams of an xz file. `lzma.open` would silently stop at the zeros that may stand between them."""
+    import lzma
+
     decompressor = lzma.LZMADecompressor()
     for chunk in chunks_of(file):
         data = chunk.lstrip(b"\0") if decompressor.eof else chunk
@@ -125,7 +134,7 @@ def _xz_chunks(file: IO[bytes]) -> Iterator[bytes]:
 
 _COMPRESSED: list[tuple[str, bytes, Callable[[IO[bytes]], Iterator[bytes]]]] = [
     ("gzip", rb"\x1f\x8b", lambda file: chunks_of(gzip.GzipFile(fileobj=file))),
-    ("bzip2", rb"BZh[1-9]1AY&SY", lambda file: chunks_of(bz2.BZ2File(file))),
+    ("bzip2", rb"BZh[1-9]1AY&SY", _bzip2_chunks),
     ("xz", rb"\xfd7zXZ\0", _xz_chunks),
 ]
 
@@ -145,6 +154,8 @@ def inputs_of(name: str, path: Path, spool: Spool, member: str) -> list[Input]:
     try:
         with limited_memory(name, "unpack it first"):
             found = list(islice(_unpacked(printable(name), path, spool, member, ()), _MEMBERS_MAX + 1))
+    except ModuleNotFoundError as error:
+        raise ValueRefused(f"{name}: this Python lacks the module {error.name} for it; unpack it first") from error
     except (*DAMAGE, OSError) as error:
         if isinstance(error, OSError) and error.errno is not None and error.filename is not None:
             raise
