@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Self, cast, overload
 import numpy as np
 from numpy.typing import ArrayLike
 
-from iotdb_cluster.client.calls.device_calls import DeviceBlock, DeviceCalls
+from iotdb_cluster.client.calls.device_calls import DeviceBlock, DeviceCalls, rows_in
 from iotdb_cluster.client.calls.row_calls import Refused, RowCalls, TextRow, check_all_written
 from iotdb_cluster.client.calls.sql_calls import SqlCalls
 from iotdb_cluster.client.connections.cluster_secrets import tls_for
@@ -34,10 +34,13 @@ from iotdb_cluster.client.tables.single_rows import (
     as_mixed_rows,
     read_row,
     rows_with_illegal_devices,
+    values_by_name,
     with_doubles,
 )
 from iotdb_cluster.client.tables.typed_columns import TypedColumns, read_typed_columns
 from iotdb_cluster.client.tables.write_checks import WriteChoices, check_single_rows
+from iotdb_cluster.collisions.resolving import CLEAN, Resolution
+from iotdb_cluster.collisions.stored_points import StoredPoints
 from iotdb_cluster.errors import WARNING, RowsRefused, ValueRefused
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.storage.columns.device_pages import Devices
@@ -46,7 +49,7 @@ from iotdb_cluster.tls import File
 from iotdb_cluster.types.client_kinds import ClientKind
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 from iotdb_cluster.types.devices import RowChoice
-from iotdb_cluster.types.dialect import DIALECT_VARIABLE, KEEP_LAST, SqlDialect
+from iotdb_cluster.types.dialect import DIALECT_VARIABLE, KEEP_ALL, KEEP_LAST, SqlDialect
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DEFAULT_ENCODING, Compression, DataType, Encoding
 
@@ -116,6 +119,7 @@ class BaseSession:
         direct: bool = False,
         dialect: str | None = None,
         keep_last: bool = False,
+        keep_all: bool = False,
         elapsed_times: bool = False,
         tls: bool | None = None,
         ca_file: File | None = None,
@@ -126,8 +130,10 @@ class BaseSession:
         addresses = [each for node in given for each in (parse_addresses([node]) if isinstance(node, str) else [node])]
         self._account = Account(user, password, time_zone or local_time_zone(), _dialect_of(dialect), ClientKind.TOOL)
         self._account.has_elapsed_times = elapsed_times
-        self._account.configuration = {KEEP_LAST: ""} if keep_last else {}
-        self._write_choices = WriteChoices(keep_last, elapsed_times)
+        self._account.configuration = {
+            key: "" for key, is_set in ((KEEP_LAST, keep_last), (KEEP_ALL, keep_all)) if is_set
+        }
+        self._write_choices = WriteChoices(elapsed_times=elapsed_times).keeping(last=keep_last, every=keep_all)
         mode = None
         if tls is not None:
             mode = "require" if tls else "off"
@@ -209,44 +215,56 @@ class BaseSession:
 
     @_takes_turn
     def insert_row(
-        self, device: str, time: Time, measurements: Sequence[str], values: Sequence[object], *, keep_last: bool = False
+        self,
+        device: str,
+        time: Time,
+        measurements: Sequence[str],
+        values: Sequence[object],
+        *,
+        keep_last: bool = False,
+        keep_all: bool = False,
     ) -> None:
         """Write values at one time: booleans, numbers, strings, bytes, dates and datetimes.
 
-        None, `pandas.NA` and masked values are gaps. `keep_last` is as for the session.
+        None, `pandas.NA` and masked values are gaps. `keep_last` and `keep_all` are as for the session.
         """
+        choices = self._write_choices.keeping(last=keep_last, every=keep_all)
         names, _, texts, has_dates = cells = read_row(measurements, values)
         time = self._with_fold(device, time, names)
         if has_dates:
-            if refused := self._insert_rows([(device, time, measurements, values)], keep_last=keep_last):
+            if refused := self._insert_rows([(device, time, measurements, values)], choices):
                 raise refused[0]
             return
-        at = time_of(time, self._zone, self.precision)
-        request = _request(structs.TSInsertReq, deviceId=device, measurements=names, values=texts, timestamp=at)
-        send = partial(self._call, "insert", request, device=device)
-        self._write_row(device, time, at, cells, send, keep_last=keep_last)
+
+        def send(at: int) -> None:
+            request = _request(structs.TSInsertReq, deviceId=device, measurements=names, values=texts, timestamp=at)
+            self._call("insert", request, device=device)
+
+        self._write_row(device, time, time_of(time, self._zone, self.precision), cells, send, choices)
 
     @_takes_turn
-    def insert_rows(self, rows: Sequence[Row], *, keep_last: bool = False) -> None:
+    def insert_rows(self, rows: Sequence[Row], *, keep_last: bool = False, keep_all: bool = False) -> None:
         """Write rows of any devices. Raises `RowsRefused` with the rows that were not written."""
         if not rows:
             self._warn()
             return
-        check_all_written(self._insert_rows(rows, keep_last=keep_last), len(rows))
+        choices = self._write_choices.keeping(last=keep_last, every=keep_all)
+        check_all_written(self._insert_rows(rows, choices), len(rows))
 
-    def _insert_rows(self, rows: Sequence[Row], *, keep_last: bool) -> Refused:
+    def _insert_rows(self, rows: Sequence[Row], choices: WriteChoices) -> Refused:
         zone, precision = self._zone, self.precision
         cells = [read_row(names, values) for _, _, names, values in rows]
         devices, given = [device for device, *_ in rows], [time for _, time, *_ in rows]
-        checked = check_single_rows(
-            devices, given, lambda row: zip(cells[row].names, cells[row].texts, strict=True), zone, precision
-        )
+        checked = check_single_rows(devices, given, lambda row: values_by_name(cells[row]), zone, precision)
         typed = None
         if any(row.has_dates for row in cells):
             is_current = self._account.dialect is SqlDialect.CURRENT
             typed = as_mixed_rows(list(map(with_doubles, cells)) if is_current else cells, checked, zone, precision)
         listed = ListedRows(checked, cells)
-        refused = self._check(listed, keep_last=keep_last)
+        refused, resolution = self._check(listed, choices)
+        if resolution.times is not None:
+            checked = replace(checked, times=replace(checked.times, values=resolution.times))
+            listed, typed = ListedRows(checked, cells), typed and replace(typed, times=resolution.times)
         if typed is not None:
             refused |= rows_with_illegal_devices(devices)
         sent = [row for row in range(len(rows)) if row not in refused]
@@ -257,7 +275,7 @@ class BaseSession:
         else:
             errors = self._insert_mixed(typed.take(np.array(sent, np.intp)), None)
         refused |= {sent[place]: error for place, error in errors.items()}
-        self._note_stored(listed, refused)
+        self._note_stored(listed, refused, resolution)
         return refused
 
     @overload
@@ -270,6 +288,7 @@ class BaseSession:
         columns: Sequence[ArrayLike | Sequence[str]],
         *,
         keep_last: bool = False,
+        keep_all: bool = False,
     ) -> int: ...
 
     @overload
@@ -282,6 +301,7 @@ class BaseSession:
         time: str | None = None,
         rows_max: int | None = None,
         keep_last: bool = False,
+        keep_all: bool = False,
     ) -> int: ...
 
     @_takes_turn
@@ -296,6 +316,7 @@ class BaseSession:
         time: str | None = None,
         rows_max: int | None = None,
         keep_last: bool = False,
+        keep_all: bool = False,
     ) -> int:
         """Write many rows of one device from columns or a table. Returns the number of points.
 
@@ -311,36 +332,39 @@ class BaseSession:
         Unknown series are created with these types if the cluster allows it. Dates and timestamps in a table create
         DATE and TIMESTAMP series. Raises `ValueRefused` for other input (docs/clients.md, "Accepted values").
         """
+        choices = self._write_choices.keeping(last=keep_last, every=keep_all)
         if data_types is None and times is None and columns is None:
             rows = read_tablet(device, measurements, time, self._zone, self.precision)
-            return self._insert_table(rows, rows_max, keep_last=keep_last)
+            return self._insert_table(rows, choices, rows_max)
         if data_types is None or times is None or columns is None:
             raise ValueRefused("a tablet of columns takes measurements, data_types, times and columns")
         if time is not None or is_table(measurements):
             raise ValueRefused("a table brings its own types, times and columns: give it alone, or with time=")
         typed = read_typed_columns(device, measurements, data_types, times, columns, self._zone, self.precision)
         if typed.has_gaps:
-            return self._insert_table(typed.as_table(), keep_last=keep_last, is_atomic=True)
-        return self._insert_typed(typed, keep_last=keep_last)
+            return self._insert_table(typed.as_table(), choices, is_atomic=True)
+        return self._insert_typed(typed, choices)
 
-    def _insert_typed(self, typed: TypedColumns, *, keep_last: bool) -> int:
+    def _insert_typed(self, typed: TypedColumns, choices: WriteChoices) -> int:
         size = len(typed.times.values)
         if size == 0:
             self._warn()
             return 0
+        values, given = typed.packed_values(), TabletRows(typed)
+        _, resolution = self._check(given, choices, is_atomic=True)
+        if resolution.times is not None:
+            given = TabletRows(typed := replace(typed, times=replace(typed.times, values=resolution.times)))
         request = _request(
             structs.TSBatchInsertionReq,
             deviceId=typed.device,
             measurements=typed.measurements,
-            values=typed.packed_values(),
+            values=values,
             timestamps=typed.times.values.astype(PACKED_TIME).tobytes(),
             types=list(map(int, typed.kinds)),
             size=size,
         )
-        given = TabletRows(typed)
-        self._check(given, keep_last=keep_last, is_atomic=True)
         self._call("insertBatch", request, device=typed.device, check_answer=check_tablet)
-        self._note_stored(given, {})
+        self._note_stored(given, {}, resolution)
         return size * len(typed.kinds)
 
     @_takes_turn
@@ -354,6 +378,7 @@ class BaseSession:
         on_progress: Callable[[int], None] | None = None,
         rows_max: int | None = None,
         keep_last: bool = False,
+        keep_all: bool = False,
     ) -> int:
         """Write rows of many devices from a table or a dict of numpy columns. Returns the number of points.
 
@@ -367,21 +392,24 @@ class BaseSession:
         call.
         """
         rows = read_table(table, device, prefix, time, self._zone, self.precision)
-        return self._insert_table(rows, rows_max, on_progress, keep_last=keep_last)
+        choices = self._write_choices.keeping(last=keep_last, every=keep_all)
+        return self._insert_table(rows, choices, rows_max, on_progress)
 
     def _insert_table(
         self,
         rows: TableRows,
+        choices: WriteChoices,
         rows_max: int | None = None,
         on_progress: Callable[[int], None] | None = None,
         *,
-        keep_last: bool,
         is_atomic: bool = False,
     ) -> int:
         if rows_max is not None and rows_max < 1:
             raise ValueRefused(f"rows_max is at least 1, not {rows_max}")
         given = TableValues(rows)
-        refused = self._check(given, keep_last=keep_last, is_atomic=is_atomic)
+        refused, resolution = self._check(given, choices, is_atomic=is_atomic)
+        if resolution.times is not None:
+            given = TableValues(rows := replace(rows, times=replace(rows.times, values=resolution.times)))
         points, done = 0, len(refused)
         for part in rows.blocks(rows_max, left_out=list(refused)):
             refused |= self._rows.insert_blocks([part])
@@ -389,7 +417,7 @@ class BaseSession:
             done += part.block.rows
             if on_progress is not None:
                 on_progress(done)
-        self._note_stored(given, refused)
+        self._note_stored(given, refused, resolution)
         check_all_written(refused, done)
         return points
 
@@ -406,23 +434,33 @@ class BaseSession:
         last = time_of(time, self._zone, self.precision)
         self._warn()
         self._call("deleteData", _request(structs.TSDeleteDataReq, paths=given, timestamp=last))
+        self._note_deletion()
 
     def _with_fold(self, device: str, time: Time, names: Sequence[str]) -> Time:
         """Choose the hour of a single row whose local time occurs twice. This class leaves that to its `fold`."""
         return time
 
     def _write_row(
-        self, device: str, time: Time, at: int, cells: RowValues, send: Callable[[], object], *, keep_last: bool
+        self, device: str, time: Time, at: int, cells: RowValues, send: Callable[[int], object], choices: WriteChoices
     ) -> None:
-        """Call `send` to write a single row, whose time `at` was given as `time`. This class checks nothing."""
-        send()
+        """Call `send` with the timestamp of a single row, whose time `at` was given as `time`, and check nothing."""
+        send(at)
 
-    def _check(self, given: GivenRows, *, keep_last: bool, is_atomic: bool = False) -> Refused:
-        """Return the rows of a write that must not be sent. This class checks nothing."""
-        return {}
+    def _check(self, given: GivenRows, choices: WriteChoices, *, is_atomic: bool = False) -> tuple[Refused, Resolution]:
+        """Return the rows of a write that must not be sent, and where the others move. This class checks nothing."""
+        return {}, CLEAN
 
-    def _note_stored(self, given: GivenRows, refused: Refused) -> None:
+    def _note_stored(self, given: GivenRows, refused: Refused, resolution: Resolution) -> None:
         """Take note that the rows of a write are stored, except for the refused ones. This class remembers nothing."""
+
+    def _note_deletion(self) -> None:
+        """Take note that this session has deleted points. This class remembers nothing."""
+
+    def _read_stored(self, stored: StoredPoints) -> None:
+        """Add the stored points around a collision. Series that the user may not read seem to have none."""
+        for scan in stored.scans():
+            for page in self._devices.scan_pages(*scan, RowChoice.WITH_VALUES):
+                stored.add_page(rows_in(page))
 
     def _warn(self, *messages: str | None) -> None:
         """Take the client's own warnings about a call. This class ignores them."""
@@ -561,7 +599,7 @@ class BaseSession:
 
     @property
     def write_choices(self) -> WriteChoices:
-        """The arguments `keep_last` and `elapsed_times` of the session."""
+        """The arguments `keep_last`, `keep_all` and `elapsed_times` of the session."""
         return self._write_choices
 
     @property

@@ -259,6 +259,7 @@ def connect(
     time_zone: str | None = None,
     dialect: str | None = None,
     keep_last: bool = False,
+    keep_all: bool = False,
     elapsed_times: bool = False,
     tls: bool | None = None,
     ca_file: File | None = None,
@@ -279,6 +280,7 @@ def connect(
             time_zone=time_zone,
             dialect=dialect,
             keep_last=keep_last,
+            keep_all=keep_all,
             elapsed_times=elapsed_times,
             **secure,
         )

@@ -13,6 +13,7 @@ from iotdb_cluster.client.calls.row_calls import check_all_written
 from iotdb_cluster.client.connections.failover import Failover
 from iotdb_cluster.client.connections.logins import Login
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns, MixedRows, rows_of_columns
+from iotdb_cluster.collisions.stored_points import StoredPoints
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.tls import Tls
@@ -189,6 +190,10 @@ class InternalSession(BaseSession):
         """
         return self._devices.scan_pages(devices, measurements, first, last, RowChoice.WITH_VALUES)
 
+    def read_stored(self, stored: StoredPoints) -> None:
+        """Add the stored points around a collision. Series that the user may not read seem to have none."""
+        self._read_stored(stored)
+
     def own_schema_version(self, pattern: str) -> int:
         """Return a number like `schema_version` that rarely changes because of other databases.
 
@@ -203,14 +208,16 @@ class InternalSession(BaseSession):
     def report_refusal(self, causes: Sequence[str], code: StatusCode = RequestError.code) -> None:
         """Add an entry to SHOW REFUSED WRITES. A failure is only logged, so that it cannot hide the refusal itself."""
         shown = [cause[:CAUSE_MAX_CHARACTERS].encode(errors="replace").decode() for cause in causes]
-        arguments = shown, dict(self._forwarded), int(code)
+        self._report("reportRefusal", shown, dict(self._forwarded), int(code))
+
+    def _report(self, method: str, *arguments: object) -> None:
         try:
-            self._call("reportRefusal", lambda at: (at, *arguments), check_answer=lambda answer: None)
+            self._call(method, lambda at: (at, *arguments), check_answer=lambda answer: None)
         except RequestError as error:
             # Most commands never log, and start faster without structlog.
             import structlog
 
-            structlog.get_logger().debug("refusal_not_reported", method="reportRefusal", reason=error.message)
+            structlog.get_logger().debug("report_failed", method=method, reason=error.message)
 
 
 class TransferSession(InternalSession):

@@ -12,19 +12,22 @@ from iotdb_cluster.client.connections.one_thread import OneThreadAtATime, Turn
 from iotdb_cluster.client.data_warnings import WarningIssuer, as_warning_lines
 from iotdb_cluster.client.encoding.plain_values import plain_time
 from iotdb_cluster.client.tables.given_rows import GivenRows
-from iotdb_cluster.client.tables.given_times import rest_of
+from iotdb_cluster.client.tables.given_times import rest_of, time_of_row
 from iotdb_cluster.client.tables.latest_writes import LatestWrites, SentInsert
 from iotdb_cluster.client.tables.second_hour import SecondHour, repeated_length
 from iotdb_cluster.client.tables.single_rows import RowValues
 from iotdb_cluster.client.tables.write_checks import (
     CheckedRows,
+    WriteChoices,
     check_rows,
     check_single_rows,
     may_be_misplaced,
     stored_or_same,
 )
-from iotdb_cluster.storage.columns.sent_values import RowWrite
+from iotdb_cluster.collisions.resolving import CLEAN, Resolution
+from iotdb_cluster.collisions.sent_values import RowWrite
 from iotdb_cluster.types.dialect import SqlDialect
+from iotdb_cluster.types.messages.overwrites import moved_rows
 from iotdb_cluster.types.paths import stored_nodes
 
 
@@ -44,6 +47,9 @@ class Session(BaseSession):
       variable `IOTDB_DIALECT`, or else the current dialect.
     - `keep_last`: let a value replace another one of its call that has the same timestamp, or one of an earlier call
       whose time differs only below the cluster's unit. The write methods also take this argument for a single call.
+    - `keep_all`: move a row that would replace such a value, or one that an earlier call has written with the same
+      time, to the next free timestamp. `warning` then says how many rows have moved. It is an argument of the write
+      methods, too.
     - `elapsed_times`: the times count from the start of a recording, so none is taken for a date in a wrong unit.
     - `ca_file` turns TLS on: each node needs a certificate for its address from this authority. `tls=True` alone trusts
       the system's authorities. `cert_file` and `key_file` are a client certificate. Without any of these, the variables
@@ -68,46 +74,48 @@ class Session(BaseSession):
 
     @cached_property
     def _latest(self) -> LatestWrites:
-        return LatestWrites()
+        return LatestWrites(self._read_stored)
 
     @cached_property
     def _second_hour(self) -> SecondHour:
         return SecondHour()
 
     def _with_fold(self, device: str, time: Time, names: Sequence[str]) -> Time:
-        local, zone = plain_time(time), self._zone
-        if not isinstance(local, datetime) or local.tzinfo or local.fold or not repeated_length(local, zone):
+        if type(time) is int or not isinstance(local := time_of_row(time, self.precision), datetime):
             return time
+        if local.tzinfo or local.fold or not repeated_length(local, zone := self._zone):
+            return local
         device = stored_or_same(device)
         return self._second_hour.with_fold(local, device, names, self._latest.horizon(device), zone, self.precision)
 
     def _write_row(
-        self, device: str, time: Time, at: int, cells: RowValues, send: Callable[[], object], *, keep_last: bool
+        self, device: str, time: Time, at: int, cells: RowValues, send: Callable[[int], object], choices: WriteChoices
     ) -> None:
         """Check, send and remember a single row. Most rows need no arrays for that."""
         self.warning = None
         zone, precision, given = self._zone, self.precision, plain_time(time)
         if may_be_misplaced(given, at, zone, precision):
-            checked = check_single_rows([device], [time], lambda _: (), zone, precision)
-            self._check_rows(checked, keep_last=keep_last, is_atomic=True)
+            checked = check_single_rows([device], [time], lambda _: {}, zone, precision)
+            self._check_rows(checked, choices, is_atomic=True)
         rest_ns = rest_of(given, precision) if isinstance(given, datetime) else 0
         row = RowWrite(stored_or_same(device), at, rest_ns, stored_nodes(cells.names), cells.values)
         if self._latest.unread:
             self._latest.read_inserts()
-        if rest_ns and not (keep_last or self.write_choices.keep_last):
-            self._latest.check_row(row, zone, precision)
-        send()
+        resolution = self._latest.resolve_row(row, choices, zone, precision) if rest_ns or choices.keep_all else CLEAN
+        if resolution.times is not None:
+            row.newest = resolution.times.item(0)
+        send(row.newest)
         self._latest.remember(row)
+        if resolution is not CLEAN:
+            self._note_moves(resolution)
 
-    def _check(self, given: GivenRows, *, keep_last: bool, is_atomic: bool = False) -> Refused:
+    def _check(self, given: GivenRows, choices: WriteChoices, *, is_atomic: bool = False) -> tuple[Refused, Resolution]:
         self.warning = None
-        refused = self._check_rows(given.checked, keep_last=keep_last, is_atomic=is_atomic)
+        refused = self._check_rows(given.checked, choices, is_atomic=is_atomic)
         self._latest.read_inserts()
-        if not (keep_last or self.write_choices.keep_last):
-            self._latest.check(given, self._zone, self.precision)
-        return refused
+        return refused, self._latest.resolve(given.checked, choices, self._zone, self.precision)
 
-    def _check_rows(self, rows: CheckedRows, *, keep_last: bool, is_atomic: bool) -> Refused:
+    def _check_rows(self, rows: CheckedRows, choices: WriteChoices, *, is_atomic: bool) -> Refused:
         """Raise `ValueRefused` if a write would lose or misplace rows, and else return the rows that must not be sent.
 
         In the current dialect, rows after the year 2286 must not be sent. They refuse the whole write if that applies
@@ -117,21 +125,40 @@ class Session(BaseSession):
         late = np.flatnonzero(times > precision.latest).tolist() if is_current else []
         if late and (is_atomic or len(late) == len(times)):
             raise precision.refusal(int(times[late[0]]))
-        choices = self.write_choices._replace(keep_last=True) if keep_last else self.write_choices
         check_rows(rows, self._zone, precision, choices, refuses_late_times=is_current)
         return {row: precision.refusal(int(times[row])) for row in late}
 
-    def _note_stored(self, given: GivenRows, refused: Refused) -> None:
+    def _note_stored(self, given: GivenRows, refused: Refused, resolution: Resolution) -> None:
         self._latest.note_stored(given, refused)
+        if resolution is not CLEAN and not refused:
+            self._note_moves(resolution)
+
+    def _note_moves(self, resolution: Resolution) -> None:
+        """Remember moves, and report them. The caller has asked for them, so they get no `DataWarning`."""
+        resolution.remember()
+        if resolution.moved_rows:
+            self.warning = as_warning_lines([moved_rows(resolution.moved_rows, resolution.farthest, self.precision)])
+
+    def _note_deletion(self) -> None:
+        self._latest.read_inserts()
+        self._latest.note_deletion()
 
     def _check_statements(self, statements: Sequence[str]) -> None:
-        for insert in () if self.write_choices.keep_last else self._inserts_among(statements):
+        # With `keep_all`, the node compares each INSERT with the stored points.
+        choices = self.write_choices
+        for insert in () if choices.keep_last or choices.keep_all else self._inserts_among(statements):
             self._latest.check_insert(insert)
 
     def _note_executed(self, statements: Sequence[str]) -> None:
         super()._note_executed(statements)
-        for insert in self._inserts_among(statements):
-            self._latest.note_insert(insert)
+        inserts = self._inserts_among(statements)
+        if inserts and self.write_choices.keep_all:
+            self._latest.has_unknown_moves = True
+        else:
+            for insert in inserts:
+                self._latest.note_insert(insert)
+        if len(inserts) < len(statements) and any(first_words(sql)[0] in ("DELETE", "DROP") for sql in statements):
+            self._note_deletion()
 
     def _inserts_among(self, statements: Sequence[str]) -> list[SentInsert]:
         inserts = [sql for sql in statements if first_words(sql)[0] == "INSERT"]

@@ -10,13 +10,13 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from iotdb_cluster.client.encoding.literals import with_parameters
+from iotdb_cluster.collisions.sent_values import RowWrite
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.sql.expressions import END_OF_GROUP, Call, Expression, Time
 from iotdb_cluster.sql.parser.statements import parse
 from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.sql.statements import AFTER_NOW, AT_NOW, InsertRows, Statement
 from iotdb_cluster.sql.tree import Query
-from iotdb_cluster.storage.columns.sent_values import RowWrite
 from iotdb_cluster.types.precision import Precision
 
 _LABEL_OF_TIMES = re.compile(r"(?:min|max)_by\(time,.*\)|__endTime", re.IGNORECASE | re.DOTALL)

@@ -15,6 +15,8 @@ PROGRESS_NOTES = "progress_notes"
 """The key with which our client says that empty frames may precede a response while its request advances."""
 KEEP_LAST = "keep_last"
 """The key with which a client lets its INSERTs replace values that have the same timestamp."""
+KEEP_ALL = "keep_all"
+"""The key with which a client lets the node move the colliding rows of its INSERTs to free timestamps."""
 ENDS_WITH_PASSWORD = "ends_with_password"
 """The key with which a gateway asks the node to end the session when its password changes.
 

@@ -1,7 +1,8 @@
 """Random calls through all ways in: every value of a successful call is stored, unless its replacement was asked for.
 
 Times crowd into a few milliseconds, and values repeat. The model says what a later value may replace, and also when a
-refusal is justified, so that a false alarm fails the test just as a loss does.
+refusal is justified, so that a false alarm fails the test just as a loss does. `test_moved_values` has the collectors,
+which move values instead of refusing them.
 """
 
 from contextlib import ExitStack
@@ -26,16 +27,12 @@ MEMORIES = {
     "methods": (*METHODS, "dict_of_lists"),
     "statements": ("dbapi", "insert_statement"),
     "session": ("insert_row", "insert_rows", "insert_statement"),
-    "gateway": ("line_protocol",),
     "import": ("import_csv",),
     "rest": ("rest",),
-    "mqtt": ("mqtt",),
 }
 """The ways by what they share. The node compares a session's statements, and the client all its calls."""
-COMPARES_CALLS = ("methods", "statements", "session", "gateway", "mqtt")
-WRITES_IN_PART = ("gateway", "mqtt")
-"""The ways that refuse only the colliding values, and store the rest of the call."""
-REPLACES_SAME_TIME = ("gateway", "rest", "mqtt")
+COMPARES_CALLS = ("methods", "statements", "session")
+REPLACES_SAME_TIME = ("rest",)
 """The protocols in which sending exactly the same time again within a call asks for a replacement."""
 
 
@@ -75,7 +72,7 @@ def may_be_refused(call, stored, memory):
 
 
 def test_the_model_covers_all_ways():
-    assert set(WAYS) == {way for ways in MEMORIES.values() for way in ways}
+    assert set(WAYS) - {"line_protocol", "mqtt"} == {way for ways in MEMORIES.values() for way in ways}
 
 
 @pytest.mark.parametrize("memory", MEMORIES)
@@ -107,8 +104,7 @@ def test_every_value_of_a_successful_call_is_stored(doors, memory, seed):
                 assert not keeps_last, case
                 known = history if memory == "session" else stored
                 assert memory == "import" or may_be_refused(call, known, memory), case
-                assert memory in WRITES_IN_PART or points == {time: own[0].value for time, own in stored.items()}, case
-                assert memory not in WRITES_IN_PART or {each.time_ms for each in call} <= points.keys(), case
+                assert points == {time: own[0].value for time, own in stored.items()}, case
             else:
                 for place, each in enumerate(call):
                     later = [other for other in call[place + 1 :] if other.time_ms == each.time_ms]
@@ -122,7 +118,7 @@ def test_every_value_of_a_successful_call_is_stored(doors, memory, seed):
                 is_asked_for = any(each.rest_us in (0, *[old.rest_us for old in earlier]) for each in sent)
                 is_beyond_limit = memory not in COMPARES_CALLS or time < max(stored)
                 assert sent and (is_asked_for or is_beyond_limit or keeps_last), case
-            written = () if is_refused and memory not in WRITES_IN_PART else call
+            written = () if is_refused else call
             stored = {
                 time: [each for each in (*stored.get(time, ()), *written) if each[::2] == (time, value)]
                 for time, value in points.items()

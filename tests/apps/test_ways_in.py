@@ -91,6 +91,7 @@ HALF_HOUR = 1_800_000
 ONLY_NUMBERS = "rest"
 NO_LOCAL_TIMES = f"{ONLY_NUMBERS} line_protocol"
 LAST_WINS = "a series has one value for each time, and the last one counts"
+MOVES = "a collector's value that collides moves to the next free timestamp, and `status` counts it"
 FIRST_HOUR = "a local time that exists twice is the first one, as for Python's datetimes and in IoTDB's SQL"
 NEARER_HOUR = "a local time that exists twice is the one that is nearer to the arrival of its message"
 
@@ -115,6 +116,12 @@ QUOTES = 'it\'s "ok", größer'
 def autumn_with(*values):
     """The points of the autumn night, where None is a half hour without one."""
     return [(time, value) for (time, _), value in zip(AUTUMN_RIGHT, values, strict=True) if value is not None]
+
+
+def autumn_moved(*values):
+    """The points of the autumn night if the second hour gets all four values, of which the last two move."""
+    moved = [(time + 1, value) for (time, _), value in zip(AUTUMN_RIGHT[3:5], values[2:], strict=True)]
+    return sorted(autumn_with(0.5, None, None, *values[:2], 5.5) + moved)
 
 
 CASES = {
@@ -145,7 +152,7 @@ CASES = {
         refused("would be overwritten.*its own device.*keep_last=True"),
         {
             "insert_row rest line_protocol": specified(LAST_WINS, [(T, 2.5), (T + 1, 1.5)]),
-            "mqtt": warned("replaces the value of an earlier message", [(T, 2.5), (T + 1, 1.5)]),
+            "mqtt": warned("move to free timestamps", [(T, 0.5), (T + 1, 2.5), (T + 2, 1.5)]),
             "import_csv": refused("1 of 3 rows would be overwritten"),
         },
     ),
@@ -155,8 +162,7 @@ CASES = {
         {
             ONLY_NUMBERS: CANNOT_SAY,
             "insert_row": refused("this session has written.*--precision us", [(T, 0.5)]),
-            "line_protocol": refused("partial write.*--precision us.*dropped=2", FAST_KEPT),
-            "mqtt": refused("collides with a value with a later time.*--precision us", FAST_KEPT),
+            "line_protocol mqtt": specified(MOVES, numbered(range(T, T + 4))),
             "import_csv": refused("2 of 4 rows would be overwritten.*timestamp_precision: us"),
         },
     ),
@@ -177,7 +183,7 @@ CASES = {
         {
             NO_LOCAL_TIMES: CANNOT_SAY,
             "insert_statement": refused("occurs twice"),
-            "mqtt": warned("replaces the value of an earlier message", autumn_with(0.5, None, None, 3.5, 4.5, 5.5)),
+            "mqtt": warned("move to free timestamps", autumn_moved(1.5, 2.5, 3.5, 4.5)),
         },
     ),
     "an autumn night, newest first": Case(
@@ -187,7 +193,7 @@ CASES = {
             NO_LOCAL_TIMES: CANNOT_SAY,
             "insert_row": specified(FIRST_HOUR, autumn_with(0.5, 1.5, 2.5, None, None, 5.5)),
             "insert_statement": refused("occurs twice"),
-            "mqtt": warned("replaces the value of an earlier message", autumn_with(0.5, None, None, 1.5, 2.5, 5.5)),
+            "mqtt": warned("move to free timestamps", autumn_moved(3.5, 4.5, 1.5, 2.5)),
         },
     ),
     "an autumn night of a logger without summer time": Case(
@@ -277,8 +283,7 @@ CASES = {
         at_steps(0.5, math.nan),
         stored(at_steps(0.5, "NaN")),
         {
-            "data_frame series line_protocol mqtt import_csv": specified("NaN marks a gap there", [(T, 0.5)]),
-            "dbapi": refused("SQL has no literal for nan"),
+            "data_frame series dbapi line_protocol mqtt import_csv": specified("NaN marks a gap there", [(T, 0.5)]),
         },
     ),
     "an integer that a DOUBLE would round": Case(

@@ -72,11 +72,11 @@ def _time_text(time):
 
 
 def _of_session(write):
-    """Make a way of a Python call, which never warns."""
+    """Make a way of a Python call, which never warns, but reports the rows that `keep_all` has moved."""
 
     def way(doors, device, rows):
         write(doors.session, device, rows)
-        assert doors.session.warning is None
+        assert doors.session.warning is None or doors.session.write_choices.keep_all
         return []
 
     return way

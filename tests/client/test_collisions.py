@@ -51,7 +51,9 @@ def test_a_call_collides_with_the_latest_value_of_any_method(node, device, first
     with Session([node.client_address]) as session:
         first(session, device, T, 0.5)
         second(session, device, at(1), 0.5)
-        with pytest.raises(ValueRefused, match=f"{device}.v at .* this session has written.*--precision us.*keep_last"):
+        with pytest.raises(
+            ValueRefused, match=f"{device}.v at .* this session has written.*keep_all.*--precision us.*keep_last"
+        ):
             second(session, device, at(2), 1.5)
         assert [0.5] == values_of(session, device)
         second(session, device, at(2), 1.5, keep_last=True)
@@ -153,14 +155,99 @@ def test_a_time_relative_to_now_is_not_moved_and_replaces_nothing(session, devic
 
 
 @pytest.mark.parametrize("columns_and_time", ["(v) VALUES (", "(time, v) VALUES (now(), "])
-def test_rows_without_a_time_collide_within_a_call(node, session, device, columns_and_time):
-    statement, rows = f"INSERT INTO {device}{columns_and_time}?)", [[number + 0.5] for number in range(1_000)]
-    with pytest.raises(iotdb_cluster.Error, match="get the time of their request.*keep_last=True"):
-        iotdb_cluster.Connection(session).cursor().executemany(statement, rows)
+def test_the_rows_of_executemany_without_a_time_get_consecutive_timestamps(
+    session, device, monkeypatch, columns_and_time
+):
+    monkeypatch.setattr("iotdb_cluster.server.query.node_parts.NodeParts.now", lambda _: T)
+    monkeypatch.setattr("iotdb_cluster.client.dbapi.BATCH_STATEMENTS", 4)
+    values = [number // 2 + 0.5 for number in range(10)]
+    iotdb_cluster.Connection(session).cursor().executemany(f"INSERT INTO {device}{columns_and_time}?)", zip(values))
+    assert list(enumerate(values, T)) == list(session.query(f"SELECT v FROM {device}"))
+
+
+def test_nan_from_pandas_is_a_gap_in_dbapi(node, device):
+    frame = pd.DataFrame({"v": [0.5, np.nan], "w": [1.5, 2.5]}, [T, T + 1])
+    with iotdb_cluster.connect([node.client_address]) as connection:
+        cursor = connection.cursor().executemany(
+            f"INSERT INTO {device}(time, v, w) VALUES (?, ?, ?)", frame.itertuples()
+        )
+        assert [(T, 0.5, 1.5), (T + 1, None, 2.5)] == cursor.execute(f"SELECT v, w FROM {device}").fetchall()
+
+
+FLOAT_SECONDS = pd.to_datetime(T / 1_000 + np.arange(20) / 1_000, unit="s", utc=True).as_unit("ns")
+TABLES = {
+    "frame": lambda s, d, frame: s.insert_tablet(d, frame),
+    "local frame": lambda s, d, frame: s.insert_tablet(d, frame.tz_localize(None)),
+    "rows": lambda s, d, frame: s.insert_rows([(d, time, ["v"], [v]) for time, v in frame.itertuples()]),
+    "row": lambda s, d, frame: [s.insert_row(d, time.to_datetime64(), ["v"], [v]) for time, v in frame.itertuples()],
+    "dbapi": lambda s, d, frame: (
+        iotdb_cluster.Connection(s).cursor().executemany(f"INSERT INTO {d}(time, v) VALUES (?, ?)", frame.itertuples())
+    ),
+}
+
+
+@pytest.mark.parametrize("write", TABLES)
+def test_times_from_floating_point_seconds_get_their_millisecond(node, device, write):
+    assert (FLOAT_SECONDS.asi8 % 10**6 > 999_000).any()
+    times = FLOAT_SECONDS.append(pd.DatetimeIndex([at(30_999)]).as_unit("ns"))
+    with Session([node.client_address], time_zone="UTC") as session:
+        TABLES[write](session, device, pd.DataFrame({"v": np.arange(21.0)}, times))
+        assert [*range(20), 30] == [time - T for time, _ in session.query(f"SELECT v FROM {device}")]
+
+
+DELETIONS = {
+    "points": lambda s, d: s.execute(f"DELETE FROM {d}.v WHERE time <= {T}"),
+    "series": lambda s, d: s.execute_batch([f"DELETE TIMESERIES {d}.v"]),
+    "method": lambda s, d: s.delete_data(f"{d}.v", T),
+}
+
+
+@pytest.mark.parametrize("deletion", DELETIONS)
+@pytest.mark.parametrize("write", [WRITES["row"], WRITES["frame"], STATEMENTS["alone"]], ids=["row", "frame", "insert"])
+def test_a_deleted_value_collides_with_nothing_and_the_others_still_do(node, device, write, deletion):
+    with Session([node.client_address], time_zone="UTC") as session:
+        write(session, device, at(1), 0.5)
+        write(session, f"{device}_other", at(1), 0.5)
+        DELETIONS[deletion](session, device)
+        write(session, device, at(2), 1.5)
+        assert [1.5] == values_of(session, device)
+        for written in (device, f"{device}_other"):
+            with pytest.raises(RequestError, match="this session has written"):
+                write(session, written, at(3), 2.5)
+
+
+@pytest.mark.parametrize("method", WRITES)
+def test_keep_all_moves_the_row_of_a_call_and_says_so(node, device, method):
+    with Session([node.client_address]) as session:
+        for value in (0.5, 1.5, 1.5, 0.5):
+            WRITES[method](session, device, T, value, keep_all=True)
+        assert "moved 1 row to free timestamps, by up to 2 ms" in session.warning
+        assert [(T, 0.5), (T + 1, 1.5), (T + 2, 0.5)] == list(session.query(f"SELECT v FROM {device}"))
+
+
+def test_keep_all_covers_inserts_and_write_methods_together(node, device):
+    with Session([node.client_address], keep_all=True) as session:
+        session.insert_row(device, T, ["v"], [0.5])
+        session.execute(f"INSERT INTO {device}(time, v) VALUES ({T}, 1.5), ({T}, 2.5)")
+        assert "moved 2 rows" in session.warning
+        session.insert_row(device, T + 1, ["v"], [3.5])
+        assert [0.5, 1.5, 2.5, 3.5] == values_of(session, device)
+
+
+def test_keep_all_recognises_its_rows_in_a_float_series(node, device):
+    for _ in range(2):
+        with Session([node.client_address], keep_all=True) as session:
+            session.insert_tablet(device, ["v"], ["FLOAT"], [T] * 3, [[0.1, 0.2, 0.3]])
+            assert 3 == len(values_of(session, device))
+
+
+def test_keep_all_refuses_a_fast_signal_and_keep_last_beside_it(session, device):
+    table = {"time": [T] * 1_002, "v": np.arange(1_002.0)}
+    with pytest.raises(ValueRefused, match="finds no free timestamp.*--precision us"):
+        session.insert_tablet(device, table, keep_all=True)
+    with pytest.raises(ValueRefused, match="only one of them"):
+        session.insert_tablet(device, table, keep_all=True, keep_last=True)
     assert [] == values_of(session, device)
-    with iotdb_cluster.connect([node.client_address], keep_last=True) as connection:
-        connection.cursor().executemany(statement, rows)
-    assert [999.5] == values_of(session, device)
 
 
 def test_a_batch_with_two_values_for_one_time_writes_nothing(session, device):

@@ -184,6 +184,36 @@ def test_telegraf_delivers_a_backlog_with_bad_lines_while_a_node_is_down(
     assert "root.backlog.bad.v is DOUBLE" in str(rows(session, "SHOW REFUSED WRITES"))
 
 
+@pytest.mark.long
+@pytest.mark.timeout(TELEGRAF_INSTALL_S + 180)
+def test_telegraf_delivers_a_backlog_without_times_and_loses_no_value(
+    http: Http, session: Session, tmp_path: Path
+) -> None:
+    """Telegraf gives each message the time of its arrival, so those of a backlog are microseconds apart."""
+    (recipe,) = [
+        each.code for each in blocks_in((PROJECT / "docs/guide/write.md").read_text()) if "[agent]" in each.code
+    ]
+    port, silent = free_ports(2)
+    config, log = tmp_path / "telegraf.conf", tmp_path / "log"
+    config.write_text(recipe.partition("[[")[0] + MQTT_TO_CLUSTER.format(port=port, url=http.url, silent=silent))
+    command = [str(telegraf()), "--config", str(config)]
+    # Each series sends several values in a row, as a device does that has buffered them.
+    lines = [f"burst{series} v={first + n}" for first in range(0, 500, 10) for series in range(20) for n in range(10)]
+    broker = Mosquitto(tmp_path / "broker", port, "allow_anonymous true", "max_inflight_messages 0")
+    broker.start()
+    try:
+        with running([*command, "--debug"], log):
+            wait_for(lambda: "Buffer fullness" in log.read_text(), "Telegraf has subscribed, and runs")
+        publish.multiple([("lines", line, 1, False) for line in lines], "127.0.0.1", port)
+        with running(command, log):
+            counts = "SELECT count(v) FROM root.backlog.burst*"
+            wait_for(lambda: [(500,) * 20] == rows(session, counts), "all values arrive", 150)
+    finally:
+        broker.stop()
+    for series in range(20):
+        assert list(range(500)) == [value for _, value in rows(session, f"SELECT v FROM root.backlog.burst{series}")]
+
+
 COUNTER = """\
 [agent]
   interval = "100ms"

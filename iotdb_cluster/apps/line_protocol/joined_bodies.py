@@ -80,7 +80,7 @@ def write_joined(
     outcome = Outcome(failures={})
     try:
         path = writer.paths.database_path(session, database, policy)
-        with writer.refusing_collisions(session, outcome, user, joined.first_lines):
+        with writer.resolving_collisions(session, outcome, user, joined.first_lines):
             row_errors = [writer.write_batch(session, path, batch, outcome) for batch in joined.batches]
     except RequestError as error:
         own_results: list[Outcome | RequestError] = [error] * len(chosen)

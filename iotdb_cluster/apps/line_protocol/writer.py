@@ -1,7 +1,6 @@
 """Writes line protocol to a cluster, and says which lines and fields can never be written."""
 
 import time
-from bisect import bisect_right
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
@@ -10,8 +9,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.apps.line_protocol.latest_lines import LatestLines, LineAdmission, refusal_of
-from iotdb_cluster.apps.line_protocol.overwrites import StoredRows, find_collisions
+from iotdb_cluster.apps.line_protocol.latest_lines import LatestLines, LineAdmission, StoredRows
 from iotdb_cluster.apps.line_protocol.parser import Batch, parse
 from iotdb_cluster.apps.line_protocol.paths import DevicePaths
 from iotdb_cluster.apps.line_protocol.values import add_reason
@@ -73,7 +71,7 @@ class Outcome:
     A caller that can store such values in other series passes an empty list.
     """
     admission: LineAdmission | None = None
-    """What compares the lines with earlier requests. It is only set within `LineWriter.refusing_collisions`."""
+    """What compares the lines with earlier requests. It is only set within `LineWriter.resolving_collisions`."""
 
     @property
     def code(self) -> StatusCode:
@@ -149,7 +147,7 @@ class LineWriter:
         """Parse and write line protocol, and return which lines were refused. `data` must consist of whole lines.
 
         Lines with exactly the same time replace each other. Values that collide with another one of this request, or of
-        an earlier request of the same `user`, are refused.
+        an earlier request of the same `user`, move to free timestamps. Those of a fast signal are refused.
 
         Raises `RequestError` if the user may write nowhere in the database, even if `data` has no lines, or if the
         lines should be sent again. Sending them again is harmless even if some were written, except that a line without
@@ -164,7 +162,7 @@ class LineWriter:
         batches = parse(data, precision, now_ns, session.precision, recent_ns=now_ns, is_of_questdb=is_of_questdb)
         if times_ns is not None:
             batches = (_at_times(batch, times_ns, session.precision) for batch in batches)
-        with self.refusing_collisions(session, outcome, user):
+        with self.resolving_collisions(session, outcome, user):
             for batch in batches:
                 outcome.line_count += batch.line_count
                 outcome.refused |= batch.refused
@@ -181,28 +179,23 @@ class LineWriter:
         return outcome
 
     @contextmanager
-    def refusing_collisions(
+    def resolving_collisions(
         self, session: InternalSession, outcome: Outcome, user: str, first_lines: Sequence[int] = (1,)
     ) -> Iterator[None]:
-        """Check the batches that are written in this context for colliding values, and refuse those in `outcome`.
+        """Move the colliding rows of the batches that are written in this context, and report that to the cluster.
+
+        The values that cannot move are refused in `outcome`.
 
         If the lines of several requests were parsed as one text, `first_lines` has the number of each one's first line.
         """
-        cluster = session.precision
-        admission = outcome.admission = LineAdmission(self.latest, user, cluster, first_lines)
+        admission = LineAdmission(self.latest, user, session.precision, session.read_stored, first_lines)
+        outcome.admission = admission
         try:
             yield
-            lost, displaced = find_collisions(admission.stored, cluster, first_lines)
-            for part in displaced:
-                for error in _refused(session, part.rows).values():
-                    raise error
-                admission.stored.append(part)
         finally:
             admission.finish()
             outcome.admission = None
-        outcome.points -= len(lost)
-        within = [refusal_of(each, cluster, first_lines[bisect_right(first_lines, each.line) - 1]) for each in lost]
-        for line, name, reason in (*admission.refusals, *within):
+        for line, name, reason in admission.refusals():
             add_reason(outcome.refused, line, name_of(name), reason)
             outcome.codes.setdefault(line, ValueRefused.code)
 

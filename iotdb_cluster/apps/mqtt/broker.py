@@ -285,7 +285,7 @@ class Broker:
         else:
             # MQTT 3.1.1 cannot subscribe without getting the retained messages again.
             is_repeat = self._settings.protocol != "5" and self._resumes_session and not packet.is_sent_again
-        self.held.append(Message(topic, payload, time.time_ns(), packet.is_retained, is_repeat))
+        self.held.append(Message(topic, payload, time.time_ns(), packet.is_retained, is_repeat, packet.is_sent_again))
         self._receipts.append(None if packet.packet_id is None else _Receipt(self._connection, packet.packet_id))
         self._held_bytes += len(payload) + len(topic)
 

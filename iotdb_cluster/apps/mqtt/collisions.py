@@ -1,67 +1,47 @@
-"""Leaves out the values of MQTT messages that collide, by the gateway's rules, and reports their messages as bad.
+"""Moves the rows of MQTT messages that collide to free timestamps, before they are written.
 
-Unlike in the gateway, this happens before the write. So it also covers a dry run, and the values that end up in a
-second series. The subscriber retries a write until it succeeds, so a value can be remembered before it is stored.
+The subscriber retries a write until it succeeds, so a value can be remembered before it is stored.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable
 from dataclasses import replace
 
 import numpy as np
 
-from iotdb_cluster.apps.line_protocol.latest_lines import LatestLines, LineAdmission, without_values
-from iotdb_cluster.apps.line_protocol.overwrites import LostValue, StoredRows, find_collisions, rests_of
+from iotdb_cluster.apps.line_protocol.latest_lines import MEMORY_MAX_BYTES, moves_of, reason_of_refusal, rests_of
 from iotdb_cluster.apps.line_protocol.parser import Batch
 from iotdb_cluster.apps.line_protocol.values import add_reason
-from iotdb_cluster.apps.mqtt.remarks import Remarks
-from iotdb_cluster.types.messages.overwrites import advice_on_close_times
+from iotdb_cluster.apps.mqtt.remarks import About, Remarks
+from iotdb_cluster.client.tables.mixed_writes import MixedWrite, resolved_rows
+from iotdb_cluster.collisions.latest_values import LatestValues
+from iotdb_cluster.collisions.resolving import Rule, resolve_with
+from iotdb_cluster.collisions.stored_points import StoredPoints
 from iotdb_cluster.types.paths import name_of
-from iotdb_cluster.types.precision import Precision
+
+_SAME_TIME = (
+    "its values have the time of other ones, so they move to free timestamps. If a key tells different sensors apart, "
+    "pass --device-key or --measurement-key"
+)
 
 
-class CollisionFilter:
-    """Compares the values of each batch with each other, and with the latest value of their series."""
+class CollisionResolver:
+    """Compares the values of each batch with each other, and with the latest values of their series."""
 
-    def __init__(self, precision: Precision) -> None:
-        self._precision = precision
-        self._latest = LatestLines()
+    def __init__(self) -> None:
+        self._memory = LatestValues(MEMORY_MAX_BYTES)
 
-    def filtered(self, batch: Batch, remarks: Remarks) -> Batch:
-        """Return the batch without the values that collide. It must have `times_ns`."""
-        # A message may have many rows, so its position would not tell which of them has lost a value.
-        by_row, places = replace(batch, line_numbers=range(len(batch.rows))), np.arange(len(batch.rows))
-        admission = LineAdmission(self._latest, "", self._precision)
-        rows = admission.admit(batch.rows, by_row, places)
-        admission.stored.append(StoredRows(rows, by_row, places))
-        admission.finish()
-        for row, name, reason in admission.refusals:
+    def resolved(self, batch: Batch, rule: Rule, fill: Callable[[StoredPoints], object], remarks: Remarks) -> Batch:
+        """Return the batch with free timestamps, and without the values that find none. It must have `times_ns`."""
+        write = MixedWrite(batch.rows, rests_of(batch, rule.precision))
+        resolution = resolve_with(write, rule, self._memory, fill)
+        resolution.remember()
+        rows = resolved_rows(batch.rows, resolution)
+        self._memory.remember(write if rows is batch.rows else MixedWrite(rows, write.rests_ns))
+        for row, name, *_ in resolution.refused:
+            reason = reason_of_refusal(rule.precision, write.rests_ns.item(row))
             add_reason(remarks.refused, batch.line_numbers[row], name_of(name), reason)
-        if not rests_of(batch, self._precision).any():
-            return replace(batch, rows=rows)
-        lost = find_collisions(admission.stored, self._precision, first_lines=(0,)).lost
-        for value in lost:
-            advice = advice_on_close_times(self._precision, value.rest_ns, value.kept_rest_ns)
-            reason = f"it collides with a value with a later time, which is kept. {advice}"
-            add_reason(remarks.refused, batch.line_numbers[value.line], name_of(value.name), reason)
-        return replace(batch, rows=without_values(rows, _with_same_times(lost, batch)))
-
-
-def _with_same_times(lost: Sequence[LostValue], batch: Batch) -> list[tuple[int, str]]:
-    """List the row and the name of each lost value, and of the values with exactly its time that it has corrected.
-
-    If a corrected value were written, it could replace the kept one.
-    """
-    if not lost:
-        return []
-    assert batch.times_ns is not None, "the decoder keeps the exact timestamps"
-    keys = list(zip(batch.rows.devices, batch.times_ns.tolist(), strict=True))
-    names_at: dict[tuple[str, int], set[str]] = {}
-    for value in lost:
-        names_at.setdefault(keys[value.line], set()).add(value.name)
-    return [
-        (row, field.name)
-        for row, key in enumerate(keys)
-        if key in names_at
-        for field in batch.rows.shapes[batch.rows.shape_of[row]]
-        if field and field.name in names_at[key]
-    ]
+        if resolution.moved_rows:
+            for row in np.flatnonzero((rows.times != write.times) & (write.rests_ns == 0)).tolist():
+                remarks.note(batch.line_numbers[row], About.SAME_TIME, rows.devices[row], _SAME_TIME)
+        remarks.moved += moves_of(resolution, rule.precision)
+        return replace(batch, rows=rows)

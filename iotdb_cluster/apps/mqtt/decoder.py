@@ -3,20 +3,22 @@
 from bisect import bisect_right
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Protocol
 
 import numpy as np
 
-from iotdb_cluster.apps.line_protocol.overwrites import rests_of
+from iotdb_cluster.apps.line_protocol.latest_lines import rests_of
 from iotdb_cluster.apps.line_protocol.parser import PRECISIONS, Batch, head_of, parse
-from iotdb_cluster.apps.mqtt.collisions import CollisionFilter
+from iotdb_cluster.apps.mqtt.collisions import CollisionResolver
 from iotdb_cluster.apps.mqtt.mapping import Mapping
 from iotdb_cluster.apps.mqtt.message import Message
-from iotdb_cluster.apps.mqtt.overwrites import OverwriteCheck
 from iotdb_cluster.apps.mqtt.records import Devices, Record, RecordReader
 from iotdb_cluster.apps.mqtt.remarks import About, Remarks
 from iotdb_cluster.apps.mqtt.times import ArrivalTimes, OwnClockCheck, StatedTimes, TimeCheck
-from iotdb_cluster.apps.mqtt.values import Point, RowCollector, Series, Spellings, parse_string
-from iotdb_cluster.client.tables.mixed_rows import MixedRows
+from iotdb_cluster.apps.mqtt.values import Point, RowCollector, Series, Spellings, parse_string, points_of
+from iotdb_cluster.collisions.resolving import Rule
+from iotdb_cluster.collisions.stored_points import StoredPoints
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.paths import node_of
@@ -48,11 +50,15 @@ class Decoded:
         return point._replace(spelling=self.spellings.get((point.position, point.name, point.value), ""))
 
 
+class ReadStored(Protocol):
+    def __call__(self, stored: StoredPoints, *, has_heads: bool) -> None: ...
+
+
 class Decoder:
     """Converts batches of MQTT messages to rows.
 
     Use one for all batches, because it remembers paths, the last timestamps and the latest values.
-    `find_text_series` is the method of the sink, and `decode` passes its errors on.
+    `find_text_series` and `read_stored` are the methods of the sink, and `decode` passes their errors on.
     """
 
     def __init__(
@@ -60,7 +66,9 @@ class Decoder:
         mapping: Mapping,
         precision: Precision,
         find_text_series: Callable[[Sequence[Point]], Collection[Series]] = lambda marks: (),
+        read_stored: ReadStored = lambda stored, *, has_heads: None,
     ) -> None:
+        self._read_stored = read_stored
         self._find_text_series = find_text_series
         self._mapping = mapping
         self._precision = precision
@@ -69,8 +77,7 @@ class Decoder:
         self._line_arrivals = ArrivalTimes(precision)
         self._own_clock = OwnClockCheck()
         self._time_check = TimeCheck(precision, takes_any_time=mapping.takes_any_time)
-        self._collisions = CollisionFilter(precision)
-        self._overwrites = OverwriteCheck()
+        self._collisions = CollisionResolver()
         self._devices = Devices(mapping)
 
     def decode(self, messages: Sequence[Message]) -> Decoded:
@@ -85,7 +92,6 @@ class Decoder:
             self._add_records(messages, reader.records, reader.collector, decoded)
         for group in _parsed_together(reader.lines):
             self._add_lines(messages, group, decoded)
-        self._overwrites.check([*decoded.records, *decoded.lines], decoded.remarks)
         self._own_clock.check(messages, decoded.remarks)
         self._record_arrivals.forget_past()
         self._line_arrivals.forget_past()
@@ -112,7 +118,7 @@ class Decoder:
         kept_positions, kept_times, kept_rows = [], [], []
         first_times = np.where(is_stated, times, arrivals).tolist()
         text_series = self._series_that_store_marks(records, first_times, is_stated)
-        for row, (position, device, values, packed, marks, _, _, units) in enumerate(records):
+        for row, (position, device, values, packed, marks, _, _, units, _) in enumerate(records):
             time = first_times[row]
             if not is_stated[row]:
                 if messages[position].is_retained:
@@ -136,7 +142,13 @@ class Decoder:
         if kept_positions:
             rows = collector.rows_at(np.array(kept_times, np.int64))
             rests_ns = np.where(is_stated, stated.rests_ns(len(records)), 0)[kept_rows]
-            decoded.records.append(self._batch_of(rows, kept_positions, rests_ns, decoded.remarks))
+            batch = Batch(rows, kept_positions, {}, len(rows), rows.times * self._precision.unit_ns + rests_ns)
+            replaces = np.array([record.replaces for record in records])[kept_rows]
+            rule = self._rule_for(messages, kept_positions, is_stated[kept_rows], replaces)
+            fill = partial(self._read_stored, has_heads=False)
+            decoded.records.append(moved := self._collisions.resolved(batch, rule, fill, decoded.remarks))
+            if decoded.with_units and moved.rows is not rows:
+                decoded.with_units = _following(decoded.with_units, batch, moved)
 
     def _series_that_store_marks(self, records: list[Record], times: list[int], is_stated: Mask) -> set[Series]:
         """Return the series whose marks, such as `n/a`, will be stored, and must be compared like any other string.
@@ -177,6 +189,7 @@ class Decoder:
             is_stated = times != self._precision.from_ns(_NO_TIME_NS)
             is_kept = self._checked(messages, positions, times, arrivals, is_stated, decoded.remarks)
             rests_ns = np.where(is_kept, rests_of(batch, self._precision), 0)
+            has_time = is_kept.copy()
             for row in np.flatnonzero(~is_kept).tolist():
                 if messages[positions[row]].is_retained:
                     decoded.remarks.note_retained(positions[row])
@@ -188,12 +201,21 @@ class Decoder:
             if len(kept := np.flatnonzero(is_kept)):
                 rows = replace(rows, times=times).take(kept)
                 kept_positions = [positions[row] for row in kept.tolist()]
-                decoded.lines.append(self._batch_of(rows, kept_positions, rests_ns[kept], decoded.remarks))
+                own = Batch(rows, kept_positions, {}, len(rows), rows.times * self._precision.unit_ns + rests_ns[kept])
+                rule = self._rule_for(messages, kept_positions, has_time[kept], has_time[kept])
+                fill = partial(self._read_stored, has_heads=True)
+                decoded.lines.append(self._collisions.resolved(own, rule, fill, decoded.remarks))
 
-    def _batch_of(self, rows: MixedRows, positions: list[int], rests_ns: Times, remarks: Remarks) -> Batch:
-        """Return the rows without the values that collide. `rests_ns` has what was cut off from each row's time."""
-        times_ns = rows.times * self._precision.unit_ns + rests_ns
-        return self._collisions.filtered(Batch(rows, positions, {}, len(rows), times_ns), remarks)
+    def _rule_for(self, messages: Sequence[Message], positions: list[int], has_time: Mask, replaces: Mask) -> Rule:
+        """Return the rule for some rows, given the position of each one's message, and whether it states its time."""
+        is_old = np.array([message.is_sent_again or message.is_retained for message in messages])[positions]
+        return Rule(
+            self._precision,
+            moves=True,
+            replaces=replaces & has_time,
+            unsure=(is_old & has_time).nonzero()[0],
+            are_redelivered=True,
+        )
 
     def _checked(
         self,
@@ -213,6 +235,15 @@ class Decoder:
             remarks.note(positions[row], about, messages[positions[row]].topic, text)
             is_kept[row] = about is not About.WRONG_TIME
         return is_kept
+
+
+def _following(with_units: list[tuple[Point, str]], given: Batch, moved: Batch) -> list[tuple[Point, str]]:
+    """Give the numbers that had a unit the new timestamps of their rows."""
+    row_of = given.rows.cells()[1]
+    times = dict(zip(points_of(given.rows, given.line_numbers), moved.rows.times[row_of].tolist(), strict=True))
+    return [
+        (point._replace(time=times.get(point._replace(spelling=""), point.time)), unit) for point, unit in with_units
+    ]
 
 
 def _parsed_together(lines: list[tuple[int, bytes]]) -> list[list[tuple[int, bytes]]]:

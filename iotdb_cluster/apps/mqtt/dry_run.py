@@ -20,6 +20,7 @@ from iotdb_cluster.apps.mqtt.units import SeriesUnits
 from iotdb_cluster.apps.mqtt.values import Point, Series, points_of, type_of
 from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.client.internal_session import InternalSession
+from iotdb_cluster.collisions.stored_points import StoredPoints
 from iotdb_cluster.errors import BelowSeries, ClusterError, PathExists, RequestError, StatusCode
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.storage.columns.values import fitting, rounding_error
@@ -88,6 +89,9 @@ class PrintingSink:
 
     def find_text_series(self, marks: Sequence[Point]) -> Collection[Series]:
         return Placement(self._mapping.prefix, self._write, Remarks(), self._units).find_places(marks, self._find_texts)
+
+    def read_stored(self, stored: StoredPoints, *, has_heads: bool) -> None:
+        """Add nothing, because a dry run shows where values go if only these messages are stored."""
 
     def store(self, messages: Sequence[Message], decoded: Decoded) -> Stored:
         remarks, written, refused = decoded.remarks.copy(), [], []

@@ -18,6 +18,8 @@ class Message(NamedTuple):
     """True if the broker had stored the message for new subscribers, so that it may be of any age."""
     is_repeat: bool = False
     """True if the subscriber has received this message before, and so only acknowledges it."""
+    is_sent_again: bool = False
+    """True if the broker has tried to deliver this message before, so that its values may be stored already."""
 
 
 class BadMessage(Exception):

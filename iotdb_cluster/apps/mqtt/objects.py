@@ -22,6 +22,8 @@ A longer one is probably a waveform or a log, and would create a series for each
 
 _SINGLE_TYPES = frozenset({bool, int, float, str})
 
+_LAST_CONTACT = re.compile(r"last_?seen$", re.IGNORECASE)
+"""Matches the key for a device's last radio contact. A bridge repeats that time in later messages of its own."""
 _NAME_OF_TIME = re.compile(r"(?i:timestamp|epoch|(?:^|_)(?:ts|date|(?:date|unix)?time)(?:$|_)|_at$)|Time|[a-z]At$")
 """Matches keys that probably hold a timestamp, such as `timestamp_ms`, `received_at` or `eventTime` (not `uptime`)."""
 
@@ -162,6 +164,8 @@ class ObjectReader:
             return
         for name, value in [each for each in values.items() if each[0] not in examined]:
             examined.add(name)
+            if _LAST_CONTACT.search(name):
+                continue
             if (_NAME_OF_TIME.search(name) and form_of(value)) or is_clearly_time(value, self._arrival_s):
                 option = f"--time-key {quoted(name)}{'' if form_of(value) else ' with its --time-format'}"
                 text = f"the message gets the time of its arrival; {option} takes that key instead"

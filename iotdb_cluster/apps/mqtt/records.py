@@ -35,6 +35,8 @@ class Record(NamedTuple):
     """The timestamp as the message states it, or None if it states none."""
     time_form: str | None
     units: DroppedUnits
+    replaces: bool
+    """True for IoTDB's format, whose senders correct a value by sending its time again."""
 
 
 class Devices:
@@ -148,9 +150,18 @@ class RecordReader:
             if not is_prefix(self._mapping.prefix, device):
                 raise BadMessage(f"the device '{shown(written_device)}' is not below --prefix {self._mapping.prefix}")
             form = self._mapping.time_format or self._precision.value
-            self._add(position, device, self._objects.flattened(position, values), time, form)
+            self._add(position, device, self._objects.flattened(position, values), time, form, replaces=True)
 
-    def _add(self, position: int, device: str, values: dict[str, Any], time: object, time_form: str | None) -> None:
+    def _add(
+        self,
+        position: int,
+        device: str,
+        values: dict[str, Any],
+        time: object,
+        time_form: str | None,
+        *,
+        replaces: bool = False,
+    ) -> None:
         marks: dict[str, str] = {}
         units: DroppedUnits = {}
         if not NUMBER_TYPES.issuperset(map(type, values.values())):
@@ -162,7 +173,7 @@ class RecordReader:
             values = self._without_bad(position, values)
             row = self.collector.row_of(values) if values else None
         if values or marks:
-            self.records.append(Record(position, device, values, row, marks, time, time_form, units))
+            self.records.append(Record(position, device, values, row, marks, time, time_form, units, replaces))
 
     def _without_bad(self, position: int, values: dict[str, Any]) -> dict[str, Any]:
         """Report and leave out each value whose key is no legal name, or whose string is invalid Unicode."""

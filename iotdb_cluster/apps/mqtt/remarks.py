@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.paths import series_path
+from iotdb_cluster.types.status.moved_values import MovedValues
 
 
 class About(Enum):
@@ -35,6 +36,7 @@ class Remarks:
     """The reason why a message, or a part of it, can never be written, by the message's position in its batch."""
     notices: dict[tuple[About, str], Notice] = field(default_factory=dict)
     """The first hint for each kind of hint and subject. The subject is, for example, a topic, a name or a series."""
+    moved: MovedValues = field(default_factory=MovedValues)
 
     def refuse(self, position: int, reason: str) -> None:
         self.refused.setdefault(position, reason)
@@ -62,7 +64,7 @@ class Remarks:
         self.note(position, About.RETAINED, "", text)
 
     def copy(self) -> Remarks:
-        return Remarks(dict(self.refused), dict(self.notices))
+        return Remarks(dict(self.refused), dict(self.notices), self.moved)
 
 
 def series_text(device: str, name: str) -> str:

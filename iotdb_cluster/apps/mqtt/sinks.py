@@ -17,7 +17,9 @@ from iotdb_cluster.apps.mqtt.remarks import Remarks
 from iotdb_cluster.apps.mqtt.session import SubscriberSession
 from iotdb_cluster.apps.mqtt.units import SeriesUnits
 from iotdb_cluster.apps.mqtt.values import Point, Series, point_at, rows_of
+from iotdb_cluster.client.calls.device_calls import rows_in
 from iotdb_cluster.client.connections.statuses import is_transient
+from iotdb_cluster.collisions.stored_points import StoredPoints
 from iotdb_cluster.errors import ErrorKind, RequestError, RowsRefused, StatusCode, StatusError
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.status.refused_writes import is_listed
@@ -56,6 +58,12 @@ class Sink(Protocol):
     def find_text_series(self, marks: Sequence[Point]) -> Collection[Series]:
         """Return the series whose marks, such as `n/a`, an existing TEXT series takes. Raises like `store`."""
 
+    def read_stored(self, stored: StoredPoints, *, has_heads: bool) -> None:
+        """Add the stored points that are asked for. Raises like `store`.
+
+        With `has_heads`, the devices in `stored` are the measurements and tags of lines.
+        """
+
     def store(self, messages: Sequence[Message], decoded: Decoded) -> Stored:
         """Store the points of the messages, and return once they are durable. A dry run only prints them.
 
@@ -88,6 +96,15 @@ class ClusterSink:
             return Placement(self._prefix, self._write_points, Remarks(), self._units).find_places(
                 marks, self._find_texts
             )
+
+    def read_stored(self, stored: StoredPoints, *, has_heads: bool) -> None:
+        paths = (self._lines if has_heads else self._records).paths
+        for heads, measurements, first, last in stored.scans():
+            with self._reporting_refusal():
+                devices, _ = paths.devices(self._session, self._prefix, heads)
+            head_of = {device: head for device, head in zip(devices, heads, strict=True) if device}
+            for page in self._session.scan_pages(list(head_of), measurements, first, last):
+                stored.add_page(replace(rows_in(page), devices=tuple(map(head_of.__getitem__, page.devices))))
 
     def store(self, messages: Sequence[Message], decoded: Decoded) -> Stored:
         self._session.write_to_leaders(is_wanted=len(messages) >= BACKLOG_MIN_MESSAGES)

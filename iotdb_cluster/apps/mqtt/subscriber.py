@@ -106,7 +106,7 @@ class Subscriber:
         while not self._is_stopped():
             try:
                 self._decoder = self._decoder or Decoder(
-                    self._mapping, self._sink.precision, self._sink.find_text_series
+                    self._mapping, self._sink.precision, self._sink.find_text_series, self._sink.read_stored
                 )
                 # Each attempt has the same arrival times, so an attempt that had an effect leaves no double points.
                 decoded = decoded or self._decoder.decode(messages)

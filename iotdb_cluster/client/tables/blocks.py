@@ -14,7 +14,6 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.client.encoding.plain_values import plain_name
 from iotdb_cluster.client.tables.arrow import data_type_of, is_text, type_name_of
-from iotdb_cluster.client.tables.collisions import fingerprints
 from iotdb_cluster.client.tables.containers import (
     Cells,
     ColumnErrors,
@@ -29,7 +28,9 @@ from iotdb_cluster.client.tables.local_times import NO_ROWS
 from iotdb_cluster.client.tables.missing_values import nan_as_gaps
 from iotdb_cluster.client.tables.time_columns import read_times
 from iotdb_cluster.client.tables.value_columns import read_values
-from iotdb_cluster.client.tables.write_checks import CheckedRows, MeasuredValues, Rows
+from iotdb_cluster.client.tables.write_checks import CheckedRows, Rows
+from iotdb_cluster.collisions.finding import value_keys
+from iotdb_cluster.collisions.sent_values import SentValues
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, Positions, block_of
 from iotdb_cluster.storage.columns.frames import Column, Mask
@@ -77,11 +78,8 @@ class TableRows:
         device_of = self.device_of if len(self.devices) > 1 else None
         return CheckedRows(self.times, self.devices, device_of, self._values_in)
 
-    def _values_in(self, rows: Rows) -> Iterator[MeasuredValues]:
-        for name, data_type in self.kinds.items():
-            column = self.arrow.column(name)
-            with_value = rows[column.is_valid().to_numpy()[rows]]
-            yield MeasuredValues(stored_node(name), with_value, fingerprints(_values(column, data_type)[with_value]))
+    def _values_in(self, rows: Rows) -> SentValues:
+        return values_in(self.arrow, self.kinds, rows)
 
     def blocks(self, rows_max: int | None, left_out: Collection[int] = ()) -> Iterator[TableBlock]:
         """Yield blocks of up to about `BLOCK_BYTES` and `rows_max` rows, without the rows at `left_out`."""
@@ -232,10 +230,14 @@ def _devices(names: Sequence[str], codes: NDArray[Any], prefix: str | None) -> t
     return devices, np.array([places.get(path, 0) for path in paths], np.min_scalar_type(len(devices)))[codes]
 
 
-def values_at(table: pa.Table, kinds: Mapping[str, DataType], row: int) -> dict[str, object]:
-    """Return the values of one row of a table, by measurement in stored form."""
-    cells = ((name, table.column(name).slice(row, 1)) for name in kinds)
-    return {stored_node(name): _values(cell, kinds[name])[0] for name, cell in cells if not cell.null_count}
+def values_in(table: pa.Table, kinds: Mapping[str, DataType], rows: Rows) -> SentValues:
+    """Return the values of the rows of a table at some ascending positions, of which there is at least one."""
+    part, columns = table[rows[0] : rows[-1] + 1], []
+    for name, data_type in kinds.items():
+        with_value = rows[part.column(name).is_valid().to_numpy()[rows - rows[0]]]
+        values = _values(part.column(name), data_type)[with_value - rows[0]]
+        columns.append((stored_node(name), with_value, value_keys(values)))
+    return SentValues.of_columns(columns)
 
 
 def _values(column: pa.ChunkedArray, data_type: DataType) -> NDArray[Any]:

@@ -11,14 +11,14 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-from iotdb_cluster.client.tables.blocks import TableRows, values_at
+from iotdb_cluster.client.tables.blocks import TableRows, values_in
 from iotdb_cluster.client.tables.containers import decoded
 from iotdb_cluster.client.tables.given_times import GivenTimes
-from iotdb_cluster.client.tables.single_rows import RowValues
+from iotdb_cluster.client.tables.single_rows import RowValues, values_by_name
 from iotdb_cluster.client.tables.typed_columns import TypedColumns
 from iotdb_cluster.client.tables.write_checks import CheckedRows, Rows
+from iotdb_cluster.collisions.sent_values import RowsWrite, RowWrite, SentValues, Write
 from iotdb_cluster.storage.columns.numbering import hashes_of
-from iotdb_cluster.storage.columns.sent_values import RowsWrite, RowWrite, Write
 from iotdb_cluster.types.paths import stored_nodes, stored_path
 
 _VIEWS = frozenset({pa.string_view(), pa.binary_view()})
@@ -35,37 +35,34 @@ class GivenRows(Protocol):
     @property
     def checked(self) -> CheckedRows: ...
 
-    def values_of(self, row: int) -> Mapping[str, object]:
-        """Return the values of the row at a position, by measurement in stored form."""
-
     def latest(self, refused: Collection[int]) -> Write | None:
         """Return the latest value of each series outside of the `refused` rows, or None if there is none."""
 
 
 class ChosenRows(RowsWrite):
-    """A write of some rows of a call. The arguments of `values_of` are positions among these rows."""
+    """A write of some rows of a call. The arguments of `values_in` are positions among these rows."""
 
-    __slots__ = ("_groups", "_values_of")
+    __slots__ = ("_groups", "_values_in")
 
     def __init__(
         self,
         checked: CheckedRows,
         rows: Rows,
-        values_of: Callable[[int], Mapping[str, object]],
-        groups: Callable[[], _Groups] = dict,
-        value_bytes: int = 0,
+        values_in: Callable[[Rows], SentValues],
+        groups: Callable[[], _Groups],
+        value_bytes: int,
     ) -> None:
-        """Only a write that is remembered needs `groups`. Neither function may keep the whole call in memory."""
+        """Neither function may keep the whole call in memory."""
         places = np.zeros(len(rows), np.intp) if checked.device_of is None else checked.device_of[rows]
         is_each_once = len(rows) == len(checked.devices) and (places[1:] > places[:-1]).all()
         devices = checked.devices if is_each_once else list(map(checked.devices.__getitem__, places.tolist()))
         rests_ns = checked.times.rests_ns
         rests_ns = np.zeros(len(rows), np.int64) if rests_ns is None else rests_ns[rows]
         super().__init__(devices, checked.times.values[rows], rests_ns, value_bytes)
-        self._values_of, self._groups = values_of, groups
+        self._values_in, self._groups = values_in, groups
 
-    def values_of(self, row: int) -> Mapping[str, object]:
-        return self._values_of(row)
+    def values_in(self, rows: Rows) -> SentValues:
+        return self._values_in(rows)
 
     def name_keys(self) -> Rows:
         keys = np.zeros(len(self.times), np.int64)
@@ -88,9 +85,6 @@ class ListedRows:
         self.checked = checked
         self._cells = cells
 
-    def values_of(self, row: int) -> Mapping[str, object]:
-        return _values_of(self._cells, row)
-
     def latest(self, refused: Collection[int]) -> Write | None:
         rows = self._latest_rows(refused)
         if not len(rows):
@@ -98,7 +92,7 @@ class ListedRows:
         kept = self._cells if len(rows) == len(self._cells) else [self._cells[row] for row in rows.tolist()]
         names, _, texts, _ = zip(*kept, strict=True)
         value_bytes = 2 * (sum(map(len, map("".join, texts))) + _VALUE_BYTES * sum(map(len, names)))
-        return ChosenRows(self.checked, rows, partial(_values_of, kept), partial(_groups_of, names), value_bytes)
+        return ChosenRows(self.checked, rows, partial(_values_in, kept), partial(_groups_of, names), value_bytes)
 
     def _latest_rows(self, refused: Collection[int]) -> Rows:
         """Return the newest stored row of each device and list of measurements, in ascending order."""
@@ -111,8 +105,8 @@ class ListedRows:
         return np.array(sorted(latest.values()), np.intp)
 
 
-def _values_of(cells: Sequence[RowValues], row: int) -> Mapping[str, object]:
-    return dict(zip(stored_nodes(cells[row].names), cells[row].values, strict=True))
+def _values_in(cells: Sequence[RowValues], rows: Rows) -> SentValues:
+    return SentValues.of_rows(rows, [values_by_name(cells[row]) for row in rows.tolist()])
 
 
 def _groups_of(names: Sequence[tuple[str, ...]]) -> _Groups:
@@ -136,9 +130,6 @@ class TabletRows:
 
     def _names(self) -> Sequence[str]:
         return stored_nodes(self._typed.measurements)
-
-    def values_of(self, row: int) -> Mapping[str, object]:
-        return dict(zip(self._names(), [column[row] for column in self._typed.values], strict=True))
 
     def latest(self, refused: Collection[int]) -> Write | None:
         row = _newest_row(self._typed.times)
@@ -169,9 +160,6 @@ class TableValues:
     def _names(self) -> Sequence[str]:
         return stored_nodes(list(self._rows.kinds))
 
-    def values_of(self, row: int) -> Mapping[str, object]:
-        return values_at(self._rows.arrow, self._rows.kinds, row)
-
     def latest(self, refused: Collection[int]) -> Write | None:
         table, kinds = self._rows.arrow, self._rows.kinds
         if not kinds or len(refused) == len(table):
@@ -193,7 +181,7 @@ class TableValues:
         places = {names: rows.searchsorted(own) if with_gaps else np.arange(len(rows)) for names, own in latest.items()}
         kept = _copy_of(table, rows)
         return ChosenRows(
-            self.checked, rows, partial(values_at, kept, kinds), places.copy, kept.get_total_buffer_size()
+            self.checked, rows, partial(values_in, kept, kinds), places.copy, kept.get_total_buffer_size()
         )
 
     def _last_of_devices(self, rows: Rows) -> Rows:

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from datetime import UTC, datetime, tzinfo
+from datetime import UTC, datetime, timedelta, tzinfo
 
 import numpy as np
 
@@ -11,6 +11,12 @@ from iotdb_cluster.client.encoding.values import time_of
 from iotdb_cluster.client.tables.local_times import NO_ROWS, ClockChanges, DeviceNumbers, is_skipped, place_local_times
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.precision import Precision
+
+FLOAT_ERROR_REST_NS = 999_000
+"""A greater rest is less than a microsecond short of the next millisecond, and is rounded up in a program's rows.
+
+Seconds since 1970 in a float are off by up to a quarter of a microsecond. Only milliseconds have such rests.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +43,7 @@ def read_single_times(
     and none has `fold=1`, the order of the rows tells the two hours apart, as in a table. Single rows are often sent as
     they arrive, so a step back in time that may be just a late row does not begin the second hour.
     """
-    given = list(map(plain_time, given))
+    given = [time_of_row(time, precision) for time in given]
     values = np.array([time_of(time, zone, precision) for time in given], np.int64)
     moments = {row: time for row, time in enumerate(given) if isinstance(time, datetime)}
     if not moments:
@@ -50,6 +56,15 @@ def read_single_times(
         local = np.array([time_of(time, UTC, precision) for time in given], np.int64)
         values, changes = place_local_times(local, zone, precision, devices, expects_late_rows=True)
     return GivenTimes(values, np.delete(values, list(moments)), rests_ns, changes)
+
+
+def time_of_row(given: object, precision: Precision) -> object:
+    """Return the time of a row as `plain_time` does, but rounded up if its rest exceeds `FLOAT_ERROR_REST_NS`."""
+    time = plain_time(given)
+    if not isinstance(time, datetime) or type(time) is datetime or rest_of(time, precision) <= FLOAT_ERROR_REST_NS:
+        return time
+    moment = datetime.combine(time.date(), time.timetz())
+    return (moment.astimezone(UTC) if moment.tzinfo else moment) + timedelta(microseconds=1)
 
 
 def rest_of(moment: datetime, precision: Precision) -> int:

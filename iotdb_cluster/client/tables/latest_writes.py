@@ -1,23 +1,27 @@
-"""Keeps a call of a `Session` from replacing a value of an earlier call with which it collides.
+"""Keeps a call of a `Session` from replacing a value of an earlier call, and moves the rows of `keep_all`.
 
-`storage/columns/latest_values.py` defines the terms.
+The package `collisions` defines the terms and the rules.
 """
 
 import re
 from collections import deque
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from datetime import tzinfo
 from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.client.tables.given_rows import ChosenRows, GivenRows
+from iotdb_cluster.client.tables.given_rows import GivenRows
+from iotdb_cluster.client.tables.write_checks import CheckedRows, CheckedWrite, WriteChoices
+from iotdb_cluster.collisions.finding import NO_ROWS
+from iotdb_cluster.collisions.latest_values import LatestValues
+from iotdb_cluster.collisions.resolving import CLEAN, Resolution, Rule, resolve_with
+from iotdb_cluster.collisions.sent_values import ListedWrite, RowsWrite, RowWrite
+from iotdb_cluster.collisions.stored_points import StoredPoints
 from iotdb_cluster.errors import ValueRefused
-from iotdb_cluster.storage.columns.latest_values import LatestValues
-from iotdb_cluster.storage.columns.sent_values import Point, RowWrite
 from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.helpers.sizes import MIB
-from iotdb_cluster.types.messages.overwrites import collides_with_earlier_call
+from iotdb_cluster.types.messages.overwrites import cannot_move, collides_with_earlier_call
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.precision import LEAST_TIME, Precision
 
@@ -49,17 +53,21 @@ class LatestWrites(LatestValues):
     methods. Until then, the latest ones are kept as they were sent.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, fill: Callable[[StoredPoints], object]) -> None:
+        """`fill` reads the stored points around a collision."""
         super().__init__(MEMORY_MAX_BYTES)
+        self._fill = fill
         self.unread: deque[SentInsert] = deque()
         """The successful statements that are not in the memory yet. Call `read_inserts` before any other write."""
         self._unread_characters = 0
+        self.has_unknown_moves = False
+        """True once a node may have moved the rows of an INSERT. Only the stored points show where they are."""
 
     def check_insert(self, insert: SentInsert) -> None:
         if self.newest > LEAST_TIME and _FINE_TIME.search(insert.text):
             self.read_inserts()
             for row in insert.rows():
-                self.check_row(row, insert.zone, insert.precision)
+                self.resolve_row(row, WriteChoices(), insert.zone, insert.precision)
 
     def note_insert(self, insert: SentInsert) -> None:
         self.unread.append(insert)
@@ -73,30 +81,34 @@ class LatestWrites(LatestValues):
                 self.remember(row)
         self._unread_characters = 0
 
-    def check_row(self, row: RowWrite, zone: tzinfo, precision: Precision) -> None:
-        if collision := self.row_collision(row):
-            name, rival = collision
-            raise _refusal(series_path(row.device, name), row.newest, row.rest_ns, rival, zone, precision)
+    def resolve_row(self, row: RowWrite, choices: WriteChoices, zone: tzinfo, precision: Precision) -> Resolution:
+        if choices.keep_last or not (self.has_unknown_moves or self.may_collide(row, replaces=not choices.keep_all)):
+            return CLEAN
+        return self._resolve(ListedWrite([row]), choices, zone, precision)
 
-    def check(self, given: GivenRows, zone: tzinfo, precision: Precision) -> None:
-        checked = given.checked
-        times, rests_ns = checked.times.values, checked.times.rests_ns
-        if rests_ns is None or not rests_ns.any():
-            return
-        horizons = np.array(list(map(self.horizon, checked.devices)))
-        rows = np.flatnonzero(times <= (horizons[0] if checked.device_of is None else horizons[checked.device_of]))
-        if not len(rows):
-            return
-        write = ChosenRows(checked, rows, lambda at: given.values_of(int(rows[at])))
-        for at, name, rival in self.collisions_of_unsent(write):
-            series = series_path(write.devices[at], name)
-            raise _refusal(series, int(write.times[at]), int(write.rests_ns[at]), rival, zone, precision)
+    def resolve(self, rows: CheckedRows, choices: WriteChoices, zone: tzinfo, precision: Precision) -> Resolution:
+        """Resolve the collisions of rows. Without `keep_all`, `check_rows` must have compared them with each other."""
+        times = rows.times
+        if choices.keep_last or not len(times.values):
+            return CLEAN
+        if choices.keep_all:
+            return self._resolve(CheckedWrite(rows, rows.rows_sharing_a_time()), choices, zone, precision)
+        if times.rests_ns is None or not times.rests_ns.any() or times.values.min() > self.newest:
+            return CLEAN
+        return self._resolve(CheckedWrite(rows, NO_ROWS), choices, zone, precision)
+
+    def _resolve(self, write: RowsWrite, choices: WriteChoices, zone: tzinfo, precision: Precision) -> Resolution:
+        unsure = np.arange(len(write.times)) if self.has_unknown_moves else NO_ROWS
+        rule = Rule(precision, moves=choices.keep_all, replaces=not choices.keep_all, unsure=unsure)
+        resolution = resolve_with(write, rule, self, self._fill)
+        for row, name, rival_rest_ns, _ in resolution.refused:
+            time = write.times.item(row)
+            place = f"{series_path(write.devices[row], name)} at {exact_time_text(time, zone, precision) or time}"
+            if choices.keep_all:
+                raise ValueRefused(cannot_move(place, precision))
+            raise ValueRefused(collides_with_earlier_call(place, precision, write.rests_ns.item(row), rival_rest_ns))
+        return resolution
 
     def note_stored(self, given: GivenRows, refused: Collection[int]) -> None:
         if write := given.latest(refused):
             self.remember(write)
-
-
-def _refusal(series: str, time: int, rest_ns: int, rival: Point, zone: tzinfo, precision: Precision) -> ValueRefused:
-    place = f"{series} at {exact_time_text(time, zone, precision) or time}"
-    return ValueRefused(collides_with_earlier_call(place, precision, rest_ns, rival.rest_ns))

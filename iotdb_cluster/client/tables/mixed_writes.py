@@ -1,14 +1,18 @@
-"""Describes `MixedRows` for the memory of each series' latest value."""
+"""Describes `MixedRows` for the search for collisions, and applies its result to them."""
 
-import struct
+from collections.abc import Sequence
+from dataclasses import replace
 
 import numpy as np
 
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
+from iotdb_cluster.collisions.finding import value_keys
+from iotdb_cluster.collisions.resolving import Collision, Resolution
+from iotdb_cluster.collisions.sent_values import RowsWrite, SentValues
 from iotdb_cluster.storage.columns.blocks import Positions
-from iotdb_cluster.storage.columns.numbering import hashes_of
-from iotdb_cluster.storage.columns.sent_values import RowsWrite
-from iotdb_cluster.storage.columns.shapes import names_of_fields
+from iotdb_cluster.storage.columns.frames import ranges
+from iotdb_cluster.storage.columns.numbering import Coded, hashes_of
+from iotdb_cluster.storage.columns.shapes import SKIPPED, Shapes, names_of_fields
 from iotdb_cluster.storage.columns.values import DECIMALS, Times
 from iotdb_cluster.types.schema import DataType
 
@@ -30,18 +34,15 @@ class MixedWrite(RowsWrite):
         self._hashes: Positions | None = None
         super().__init__(rows.devices, rows.times, rests_ns, value_bytes, sender)
 
-    def values_of(self, row: int) -> dict[str, object]:
-        rows = self._rows
-        fields, start = rows.shapes[rows.shape_of[row]], rows.starts[row]
-        values: dict[str, object] = {}
-        for field, number in zip(fields, rows.numbers[start : start + len(fields)].tolist(), strict=True):
-            if field is None:
-                continue
-            if field.data_type in DECIMALS:
-                (values[field.name],) = struct.unpack("d", struct.pack("q", number))
-            else:
-                values[field.name] = rows.texts[number] if field.data_type is DataType.TEXT else number
-        return values
+    def values_in(self, rows: Positions) -> SentValues:
+        own = self._rows
+        row_of, field_of, positions = own.shapes.cells(own.shape_of[rows], own.starts[rows])
+        fields = Coded(own.shapes.fields, field_of).without_unused()
+        types = np.array([field.data_type for field in fields.values], np.int8)[fields.codes]
+        numbers, is_text = own.numbers[positions], types == DataType.TEXT
+        keys = np.where(np.isin(types, list(DECIMALS)), value_keys(numbers.view(np.float64)), value_keys(numbers))
+        keys[is_text] = hashes_of(map(own.texts.__getitem__, numbers[is_text].tolist()))
+        return SentValues(rows[row_of], Coded([field.name for field in fields.values], fields.codes), keys)
 
     def name_keys(self) -> Positions:
         # Telegraf shuffles the fields of each line. The sum of their hashes does not depend on their order.
@@ -58,3 +59,23 @@ class MixedWrite(RowsWrite):
         if self._hashes is None:
             self._hashes = np.concatenate([hashes_of(names_of_fields(self._rows.shapes.fields)), [0]])
         return self._hashes
+
+
+def resolved_rows(rows: MixedRows, resolution: Resolution) -> MixedRows:
+    """Return rows with their new timestamps and without the refused values, or the same object if they are clean."""
+    if resolution.times is not None:
+        rows = replace(rows, times=resolution.times)
+    return _without_values(rows, resolution.refused) if resolution.refused else rows
+
+
+def _without_values(rows: MixedRows, refused: Sequence[Collision]) -> MixedRows:
+    shapes, skipped = rows.shapes, {(each.row, each.name) for each in refused}
+    changed = np.unique([each.row for each in refused])
+    lengths = shapes.lengths[rows.shape_of[changed]]
+    numbers = shapes.numbers[ranges(shapes.bounds[rows.shape_of[changed]], lengths)]
+    cells = zip(changed.repeat(lengths).tolist(), numbers.tolist(), strict=True)
+    numbers[[(row, shapes.fields[number].name) in skipped for row, number in cells]] = SKIPPED
+    bounds = np.append(shapes.bounds, shapes.bounds[-1] + lengths.cumsum())
+    shape_of = rows.shape_of.copy()
+    shape_of[changed] = len(shapes) + np.arange(len(changed))
+    return replace(rows, shapes=Shapes(shapes.fields, np.append(shapes.numbers, numbers), bounds), shape_of=shape_of)

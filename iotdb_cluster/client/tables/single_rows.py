@@ -31,7 +31,7 @@ class RowValues(NamedTuple):
     names: tuple[str, ...]
     values: tuple[PlainValue, ...]
     texts: list[str]
-    """The values as strings. Those of dates and bytes only serve to compare rows."""
+    """The values as strings. Those of dates and bytes are never sent."""
     has_dates: bool
     """True if a value is a date, a datetime or bytes."""
 
@@ -52,6 +52,11 @@ def read_row(measurements: Sequence[str], values: Sequence[Any]) -> RowValues:
     return RowValues(
         tuple([name for name, _ in pairs]), plain, texts, any(isinstance(value, date | bytes) for value in plain)
     )
+
+
+def values_by_name(row: RowValues) -> dict[str, object]:
+    """Return the values of a row by measurement in stored form."""
+    return dict(zip(stored_nodes(row.names), row.values, strict=True))
 
 
 def with_doubles(row: RowValues) -> RowValues:

@@ -11,7 +11,7 @@ from numpy.typing import ArrayLike, NDArray
 from iotdb_cluster.client.encoding.plain_values import plain_time
 from iotdb_cluster.client.tables.arrow import is_bytes, is_local, is_text
 from iotdb_cluster.client.tables.containers import ColumnErrors, cells_of, check_no_gaps, decoded
-from iotdb_cluster.client.tables.given_times import GivenTimes, read_single_times
+from iotdb_cluster.client.tables.given_times import FLOAT_ERROR_REST_NS, GivenTimes, read_single_times
 from iotdb_cluster.client.tables.local_times import DeviceNumbers, place_local_times
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.storage.columns.mistaken_units import UNITS_NS, mistaken_units
@@ -21,16 +21,25 @@ from iotdb_cluster.types.precision import Precision
 
 def times_of(name: str, given: ArrayLike, zone: tzinfo, precision: Precision) -> NDArray[np.int64]:
     """Convert timestamps, dates or integers to times in the unit of the cluster. Raises `ValueRefused`."""
-    times = read_times(name, given, zone, precision)
+    times = read_times(name, given, zone, precision, rounds_up=False)
     if times.doubt:
         raise ValueRefused(f"{name}: {times.doubt}")
     return times.values
 
 
 def read_times(
-    name: str, given: Any, zone: tzinfo, precision: Precision, devices: DeviceNumbers = lambda: None
+    name: str,
+    given: Any,
+    zone: tzinfo,
+    precision: Precision,
+    devices: DeviceNumbers = lambda: None,
+    *,
+    rounds_up: bool = True,
 ) -> GivenTimes:
-    """Convert a column of any library as `times_of` does, and keep what the checks of a write need to know."""
+    """Convert a column of any library as `times_of` does, and keep what the checks of a write need to know.
+
+    With `rounds_up`, timestamps whose rest exceeds `FLOAT_ERROR_REST_NS` count as the next millisecond.
+    """
     with ColumnErrors(name):
         cells = cells_of(given)
         check_no_gaps(cells)
@@ -51,6 +60,8 @@ def read_times(
         doubt = None
         if rests_ns is not None:
             doubt = _doubt_about_unit(column.cast(pa.int64()).to_numpy(), column.type.unit, precision)
+            if rounds_up and (is_short := rests_ns > FLOAT_ERROR_REST_NS).any():
+                times, rests_ns = times + is_short, np.where(is_short, 0, rests_ns)
     if not is_local(column.type):
         return GivenTimes(times, rests_ns=rests_ns, doubt=doubt)
     times, changes = place_local_times(times, zone, precision, devices)

@@ -1,6 +1,6 @@
 """Prepares the columns of one device whose types the caller has stated, as `insert_tablet` takes them."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import tzinfo
 from typing import Any
@@ -11,11 +11,12 @@ import pyarrow as pa
 from iotdb_cluster.client.encoding.values import packed_column, type_of, typed_column
 from iotdb_cluster.client.tables.arrow import TYPE_NAME
 from iotdb_cluster.client.tables.blocks import TableRows, of_one_device
-from iotdb_cluster.client.tables.collisions import fingerprints
 from iotdb_cluster.client.tables.containers import ColumnErrors, check_length, with_gaps, without_gaps
 from iotdb_cluster.client.tables.given_times import GivenTimes
 from iotdb_cluster.client.tables.time_columns import read_times
-from iotdb_cluster.client.tables.write_checks import CheckedRows, MeasuredValues, Rows
+from iotdb_cluster.client.tables.write_checks import CheckedRows, Rows, stored_or_same
+from iotdb_cluster.collisions.finding import value_keys
+from iotdb_cluster.collisions.sent_values import SentValues
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.values import NATIVE
@@ -47,11 +48,16 @@ class TypedColumns:
 
     def checked(self) -> CheckedRows:
         """Describe columns without gaps for the checks of a write."""
-        return CheckedRows(self.times, [self.device], None, self._values_in)
+        return CheckedRows(self.times, [stored_or_same(self.device)], None, self._values_in)
 
-    def _values_in(self, rows: Rows) -> Iterator[MeasuredValues]:
-        for name, kind, values in zip(self.measurements, self.kinds, self.values, strict=True):
-            yield MeasuredValues(stored_node(name), rows, fingerprints(typed_column(name, kind, values)[rows]))
+    def _values_in(self, rows: Rows) -> SentValues:
+        # The memory of a session has the values as they were given, so FLOAT must not round them here either.
+        kinds = [DataType.DOUBLE if kind is DataType.FLOAT else kind for kind in self.kinds]
+        columns = map(typed_column, self.measurements, kinds, self.values, strict=True)
+        names = map(stored_node, self.measurements)
+        return SentValues.of_columns(
+            (name, rows, value_keys(own[rows])) for name, own in zip(names, columns, strict=True)
+        )
 
     def as_table(self) -> TableRows:
         """Convert the columns to a table, which can have gaps. Raises `ValueRefused`."""

@@ -3,8 +3,7 @@
 All write methods of `Session` describe their rows as `CheckedRows`, so the same input gets the same refusal in each.
 """
 
-from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, tzinfo
 from typing import Any, NamedTuple
@@ -12,11 +11,6 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.client.tables.collisions import (
-    find_replaced,
-    rows_that_share_a_time,
-    unit_that_keeps_apart,
-)
 from iotdb_cluster.client.tables.given_times import GivenTimes, read_single_times
 from iotdb_cluster.client.tables.local_times import (
     ClockChanges,
@@ -27,14 +21,18 @@ from iotdb_cluster.client.tables.local_times import (
     zone_that_repeats,
 )
 from iotdb_cluster.client.tables.time_units import find_digit_dates, find_other_unit, unit_mistaken_for
+from iotdb_cluster.collisions.finding import NO_ROWS, rows_that_share_a_time, unit_that_keeps_apart
+from iotdb_cluster.collisions.resolving import Rule, resolve_with
+from iotdb_cluster.collisions.sent_values import RowsWrite, SentValues
 from iotdb_cluster.errors import PathIllegal, ValueRefused
 from iotdb_cluster.storage.columns.mistaken_units import UNIT_WORDS, UNITS_NS
+from iotdb_cluster.storage.columns.numbering import Coded
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.dates.digit_dates import digit_date_format
-from iotdb_cluster.types.messages.overwrites import KEEP_LAST_ADVICE, advice_on_precision
+from iotdb_cluster.types.messages.overwrites import KEEP_ALL_ADVICE, KEEP_LAST_ADVICE, advice_on_precision
 from iotdb_cluster.types.messages.wording import plural
-from iotdb_cluster.types.paths import series_path, stored_node, stored_path
+from iotdb_cluster.types.paths import series_path, stored_path
 from iotdb_cluster.types.precision import Precision
 
 Rows = NDArray[np.intp]
@@ -49,17 +47,6 @@ comes twice.
 """
 
 
-class MeasuredValues(NamedTuple):
-    """The values of one measurement in some rows, as comparable integers (`collisions.fingerprints`).
-
-    Rows with a gap are left out.
-    """
-
-    measurement: str
-    rows: Rows
-    fingerprints: NDArray[np.int64]
-
-
 @dataclass(frozen=True, slots=True)
 class CheckedRows:
     """The rows of one write, in the form that the checks need."""
@@ -69,11 +56,31 @@ class CheckedRows:
     """The distinct devices of the rows."""
     device_of: NDArray[Any] | None
     """For each row, the position of its device. None if there is only one device."""
-    values_in: Callable[[Rows], Iterable[MeasuredValues]]
-    """Returns the values of the rows at some ascending positions.
+    values_in: Callable[[Rows], SentValues]
+    """Returns the values of the rows at some ascending positions. It is only called for rows that may collide."""
 
-    It is only called if rows share a device and a time.
-    """
+    def rows_sharing_a_time(self) -> Rows:
+        if len(self.devices) == len(self.times.values):
+            return NO_ROWS
+        return rows_that_share_a_time(self.times.values, self.device_of)
+
+
+class CheckedWrite(RowsWrite):
+    """Presents `CheckedRows` to the search for collisions, which compares only the `doubtful` rows with each other."""
+
+    __slots__ = ("_doubtful", "_values_in")
+
+    def __init__(self, rows: CheckedRows, doubtful: Rows) -> None:
+        times, zeros = rows.times, np.zeros(len(rows.times.values), np.int64)
+        devices = Coded(rows.devices, zeros if rows.device_of is None else rows.device_of)
+        super().__init__(devices, times.values, zeros if times.rests_ns is None else times.rests_ns, 0)
+        self._doubtful, self._values_in = doubtful, rows.values_in
+
+    def doubtful_rows(self) -> Rows:
+        return self._doubtful
+
+    def values_in(self, rows: Rows) -> SentValues:
+        return self._values_in(rows)
 
 
 def number_devices(paths: Sequence[str]) -> tuple[list[str], NDArray[np.intp]]:
@@ -94,7 +101,7 @@ def stored_or_same(path: str) -> str:
 def check_single_rows(
     devices: Sequence[str],
     times: Sequence[object],
-    cells_of: Callable[[int], Iterable[tuple[str, str]]],
+    values_of: Callable[[int], Mapping[str, object]],
     zone: tzinfo,
     precision: Precision,
 ) -> CheckedRows:
@@ -102,23 +109,18 @@ def check_single_rows(
 
     Raises `ValueRefused`.
 
-    `cells_of` returns the measurements of a row that have a value, each with that value as a string.
+    `values_of` returns the values of a row without its gaps, by measurement in stored form.
     """
     distinct, device_of = number_devices(devices)
 
     def sequences() -> NDArray[np.intp]:
         # Programs often send a row for each measurement. Two such rows with one time are not two hours.
-        keys = [(device, *[name for name, _ in cells_of(row)]) for row, device in enumerate(device_of.tolist())]
+        keys = [(device, *values_of(row)) for row, device in enumerate(device_of.tolist())]
         numbers = {key: number for number, key in enumerate(dict.fromkeys(keys))}
         return np.array([numbers[key] for key in keys], np.intp)
 
-    def values_in(rows: Rows) -> Iterator[MeasuredValues]:
-        by_name: defaultdict[str, list[tuple[int, int]]] = defaultdict(list)
-        for row in rows.tolist():
-            for name, text in cells_of(row):
-                by_name[stored_node(name)].append((row, hash(text)))
-        for name, cells in by_name.items():
-            yield MeasuredValues(name, *np.array(cells, np.int64).T)
+    def values_in(rows: Rows) -> SentValues:
+        return SentValues.of_rows(rows, list(map(values_of, rows.tolist())))
 
     return CheckedRows(read_single_times(times, zone, precision, sequences), distinct, device_of, values_in)
 
@@ -130,6 +132,14 @@ class WriteChoices(NamedTuple):
     """A value may replace another one that has the same timestamp."""
     elapsed_times: bool = False
     """The times count from the start of a recording, so their size tells nothing about their unit."""
+    keep_all: bool = False
+    """A row that would replace a value with the same timestamp moves to the next free timestamp."""
+
+    def keeping(self, *, last: bool, every: bool) -> WriteChoices:
+        """Return these choices with the arguments `keep_last` and `keep_all` of a call, if it has either."""
+        if last and every:
+            raise ValueRefused("keep_last=True drops the rows that keep_all=True keeps: pass only one of them")
+        return self._replace(keep_last=last, keep_all=every) if last or every else self
 
 
 def check_rows(
@@ -147,7 +157,7 @@ def check_rows(
     messages = [
         unit and f"{unit}. If the times count from the start of a recording, open the session with elapsed_times=True",
         words.skipped_times() or words.hour_not_repeated(),
-        None if choices.keep_last else _collisions(rows, words),
+        None if choices.keep_last or choices.keep_all else _collisions(rows, words),
         words.guessed_hours(),
     ]
     if any(messages):
@@ -167,32 +177,23 @@ def may_be_misplaced(given: object, time: int, zone: tzinfo, precision: Precisio
 
 
 def _collisions(rows: CheckedRows, words: _Wording) -> str | None:
+    if not len(shared := rows.rows_sharing_a_time()):
+        return None
     times = rows.times
-    if len(rows.devices) == len(times.values):
+
+    def values_in(chosen: Rows) -> SentValues:
+        values = rows.values_in(chosen)
+        # Even equal values are two measurements if their local time occurs twice.
+        is_repeated = np.isin(values.rows, NO_ROWS if times.clock_changes is None else times.clock_changes.repeated)
+        return values._replace(keys=np.where(is_repeated, values.rows, values.keys))
+
+    write = CheckedWrite(replace(rows, values_in=values_in), shared)
+    resolution = resolve_with(write, Rule(words.precision, moves=False), None, lambda stored: None)
+    if not resolution.refused:
         return None
-    shared = rows_that_share_a_time(times.values, rows.device_of)
-    if not len(shared):
-        return None
-    device_of = np.zeros(len(times.values), np.int8) if rows.device_of is None else rows.device_of
-    is_lost = np.zeros(len(times.values), np.bool_)
-    example: tuple[int, str] | None = None
-    for name, with_value, fingerprints in rows.values_in(shared):
-        order, is_replaced = find_replaced(times.values[with_value], device_of[with_value])
-        places = np.flatnonzero(is_replaced)
-        earlier = with_value[order[places]]
-        differ = fingerprints[order[places]] != fingerprints[order[places + 1]]
-        if times.clock_changes is not None:
-            # Even equal values are two measurements if their local time occurs twice.
-            differ |= np.isin(earlier, times.clock_changes.repeated)
-        lost = earlier[differ]
-        is_lost[lost] = True
-        if example is None and len(lost):
-            example = int(lost[0]), name
-    if example is None:
-        return None
-    row, name = example
-    rivals = np.flatnonzero((times.values == times.values[row]) & (device_of == device_of[row]))
-    return words.collisions(int(is_lost.sum()), series_path(rows.devices[int(device_of[row])], name), rivals)
+    row, name, *_ = resolution.refused[0]
+    rivals = np.flatnonzero(write.row_keys() == write.row_keys()[row])
+    return words.collisions(resolution.refused_rows, series_path(write.devices[row], name), rivals)
 
 
 @dataclass(frozen=True, slots=True)
@@ -267,16 +268,21 @@ class _Wording:
         `rivals` are the rows that have the device and the time of the example.
         """
         time = int(self.times.values[rivals[0]])
+        # Moving the rows would hide a wrong zone, so its remedy comes first.
+        of_zone = self._remedy_of_zone(time, rivals)
+        remedies = (of_zone, KEEP_ALL_ADVICE) if of_zone else (KEEP_ALL_ADVICE, self._remedy(rivals))
         return (
             f"{self._count(count)} would be overwritten by later rows with the same time, such as {series} at "
-            f"{self._text(time)}. {self._remedy(time, rivals)}. {KEEP_LAST_ADVICE}"
+            f"{self._text(time)}. {'. '.join(remedies)}. {KEEP_LAST_ADVICE}"
         )
 
-    def _remedy(self, time: int, rivals: Rows) -> str:
-        rests_ns, changes = self.times.rests_ns, self.times.clock_changes
-        if rests_ns is not None and (finer := unit_that_keeps_apart(rests_ns[rivals].tolist(), self.precision)):
-            return advice_on_precision(self.precision, finer)
-        if changes is not None:
+    def _finer_unit(self, rivals: Rows) -> Precision | None:
+        rests_ns = self.times.rests_ns
+        return None if rests_ns is None else unit_that_keeps_apart(rests_ns[rivals].tolist(), self.precision)
+
+    def _remedy_of_zone(self, time: int, rivals: Rows) -> str | None:
+        changes = self.times.clock_changes
+        if changes is not None and not self._finer_unit(rivals):
             if np.isin(rivals, changes.skipped).any():
                 advice = "" if changes.has_summer_time else ": give the zone of the logger"
                 return f"The clocks skip an hour there{advice}"
@@ -289,6 +295,11 @@ class _Wording:
                 return f"The hour that the clocks repeat ends there. {_ENDS_OF_INTERVALS}"
             if other := zone_that_repeats(time // self.precision.per_second, self.zone):
                 return f"Some clocks repeat an hour there. Give the zone of the logger, such as time_zone='{other}'"
+        return None
+
+    def _remedy(self, rivals: Rows) -> str:
+        if finer := self._finer_unit(rivals):
+            return advice_on_precision(self.precision, finer)
         return (
             "If the rows are of different sensors, give each sensor its own device, as with insert_table(table, "
             "device='sensor', prefix=...)"

@@ -27,6 +27,7 @@ from iotdb_cluster.types.client_kinds import kind_at_login, states_its_times
 from iotdb_cluster.types.dates.time_zones import normalised
 from iotdb_cluster.types.dialect import (
     ENDS_WITH_PASSWORD,
+    KEEP_ALL,
     KEEP_LAST,
     PROGRESS_NOTES,
     REMOTE_CLIENT,
@@ -106,6 +107,7 @@ class Clients:
         is_current = not session.rules.has_2020_syntax
         session.refuses_late_times = session.checks_time_units or (session.kind.refuses_slips and is_current)
         session.keeps_last = KEEP_LAST in configuration
+        session.keeps_all = KEEP_ALL in configuration
         session.is_confirmed = is_confirmed
         session.ends_with_password = ENDS_WITH_PASSWORD in configuration
         is_limited = not Permissions(self.node, session).is_unlimited

@@ -8,9 +8,9 @@ from typing import Any, NamedTuple, Protocol
 
 from iotdb_cluster.clock import Clock
 from iotdb_cluster.cluster.metagroup.accounts import Accounts
+from iotdb_cluster.collisions.latest_values import LatestValues
 from iotdb_cluster.errors import Busy, RequestError, StatusCode
 from iotdb_cluster.sql.rules import PLAIN_2020, Rules
-from iotdb_cluster.storage.columns.latest_values import LatestValues
 from iotdb_cluster.types.client_kinds import ClientKind
 from iotdb_cluster.types.dialect import ClientProtocol
 
@@ -86,6 +86,8 @@ class Session:
     """True if a written timestamp after the year 2286 is refused, whatever the rules of its block say."""
     keeps_last: bool = False
     """True if an INSERT may replace a value with which it collides."""
+    keeps_all: bool = False
+    """True if the rows of an INSERT move to free timestamps instead of replacing other values."""
     latest_values: LatestValues | None = field(default=None, repr=False)
     """What the INSERTs have last written to each series, if collisions are refused. None before the first one."""
     reports_refusals: bool = False
@@ -118,6 +120,11 @@ class Session:
     def is_guarded(self) -> bool:
         """True if the session's doubtful queries are refused, instead of getting IoTDB's result with a warning."""
         return self.kind.refuses_doubtful_queries
+
+    def note_deletion(self) -> None:
+        """Note that this session has deleted points, with which its later INSERTs must not collide."""
+        if self.latest_values is not None:
+            self.latest_values.note_deletion()
 
     @property
     def user(self) -> str:

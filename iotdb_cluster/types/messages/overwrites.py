@@ -1,11 +1,13 @@
 """The remedies for points that overwrite each other, which the client, `import`, the gateway and INSERT share."""
 
 from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.precision import Precision
 
+KEEP_ALL_ADVICE = "To keep all rows by moving them to the next free timestamps, write with keep_all=True in Python"
 KEEP_LAST_ADVICE = "To keep only the last value of each timestamp, write with keep_last=True in Python"
 
-_UNIT_NAMES = {Precision.MS: "millisecond", Precision.US: "microsecond"}
+_UNIT_NAMES = {Precision.MS: "millisecond", Precision.US: "microsecond", Precision.NS: "nanosecond"}
 
 
 def given_with_alias(name: str) -> ValueRefused:
@@ -28,7 +30,34 @@ def advice_on_close_times(present: Precision, rest_ns: int, other_rest_ns: int) 
 def collides_with_earlier_call(place: str, present: Precision, rest_ns: int, earlier_rest_ns: int) -> str:
     """Explain a collision between two calls of a session. `place` has the series and the timestamp."""
     advice = advice_on_close_times(present, rest_ns, max(0, earlier_rest_ns))
-    return f"{place} would overwrite another value that this session has written. {advice}. {KEEP_LAST_ADVICE}"
+    cause = f"{place} would overwrite another value that this session has written"
+    return f"{cause}. {KEEP_ALL_ADVICE}. {advice}. {KEEP_LAST_ADVICE}"
+
+
+def too_fast(present: Precision) -> str:
+    """Explain why a value that collides cannot move to a free timestamp."""
+    cause = (
+        f"its series has more values than this cluster, with one per {_UNIT_NAMES[present]}, can store without moving "
+        "them by more than a second"
+    )
+    return f"{cause}. {advice_on_fast_signal(present)}"
+
+
+def cannot_move(place: str, present: Precision) -> str:
+    """Explain why a write with `keep_all` is refused. `place` has the series and the timestamp."""
+    return f"{place} finds no free timestamp, because {too_fast(present)}. Nothing was written"
+
+
+def advice_on_fast_signal(present: Precision) -> str:
+    if present is Precision.NS:
+        return "Send fewer values for each series"
+    finer = Precision.US if present is Precision.MS else Precision.NS
+    return f"Store such a fast signal in a cluster with --precision {finer.value}"
+
+
+def moved_rows(count: int, farthest: int, present: Precision) -> str:
+    """Report the effect of `keep_all`. `farthest` is in the cluster's unit."""
+    return f"moved {counted(count, 'row')} to free timestamps, by up to {farthest:,} {present.value}"
 
 
 def advice_on_precision(present: Precision, finer: Precision) -> str:

@@ -24,7 +24,9 @@ class Plant:
 
     def restart(self):
         self._sink = ClusterSink(self._collector, self.prefix)
-        self._decoder = Decoder(self.mapping, self._collector.precision, self._sink.find_text_series)
+        self._decoder = Decoder(
+            self.mapping, self._collector.precision, self._sink.find_text_series, self._sink.read_stored
+        )
 
     def arrived(self, *pairs):
         return [message(payload, topic, at_ns=next(self._arrivals)) for topic, payload in pairs]

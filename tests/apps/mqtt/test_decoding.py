@@ -320,13 +320,12 @@ def test_numbers_that_stay_in_a_string_get_a_notice_with_the_option(payload, opt
     assert option in notice
 
 
-@pytest.mark.parametrize("payload", [TAGS, "m v=7 1700000000\nm v=3 1700000000"])
-def test_a_message_that_overwrites_its_own_readings_is_bad(payload):
-    verdict = printed(message(payload))[-1]
-    assert verdict.startswith("bad: it has several values of") and "--device-key" in verdict
+def test_a_message_with_several_readings_for_one_time_gets_a_notice_with_the_option():
+    assert any("move to free timestamps" in each and "--device-key" in each for each in notices(message(TAGS)))
+    assert not any(line.startswith("bad: ") for line in printed(message(TAGS)))
 
 
-def test_a_message_that_overwrites_the_one_before_it_gets_a_notice_unless_it_is_equal():
+def test_a_message_with_the_time_of_the_one_before_it_gets_a_notice_unless_it_is_equal():
     decoder = Decoder(Mapping("root.p"), Precision.MS)
     sent = [message(json.dumps({"ts": 1700000000, "id": number})) for number in (5, 5, 9)]
     found = [list(decoder.decode([each]).remarks.notices) for each in sent]

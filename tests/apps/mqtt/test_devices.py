@@ -179,7 +179,6 @@ def test_times_follow_the_rules_of_the_import(time, options):
         ({"date": "2024-03-14T10:00:00Z", "m": [{"E": 1.5}]}, "date"),
         ({"datetime": "14.03.2024 10:00:00"}, "datetime"),
         ({"when": "3/4/2024 10:00 PM"}, "when"),
-        ({"last_seen": "2024-03-14T10:00:00Z"}, "last_seen"),
         ({"t": NOW_NS // 10**9 - 60}, "t"),
         ({"m": [{"t": NOW_NS // 10**6}]}, "t"),
     ],
@@ -194,6 +193,7 @@ def test_an_unused_time_is_named(record, key):
 @pytest.mark.parametrize(
     "record",
     [
+        {"last_seen": "2024-03-14T10:00:00Z", "occupancy": False},
         {"energy": 1_234_567_890, "mac": "00:11:22:33:44:55", "version": "1.2.3-10.15", "up": "10:00:00"},
         {"date": "2024-03-14T10:00:00Z", "m": [{"ts": 1_700_000_000, "E": 1.5}]},
     ],

@@ -14,7 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.apps.import_export.importer.points import HASH_BITS, OF_TABLE, Names, Points, hashed, last_points
-from iotdb_cluster.client.tables.collisions import are_ascending, find_replaced
+from iotdb_cluster.collisions.finding import are_ascending, find_replaced
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.values import Times
@@ -115,7 +115,7 @@ class Overlaps:
         if not are_ascending(times, keys):
             order, is_replaced = find_replaced(times, keys)
             times, keys = times[order], keys[order]
-            self._mark(times[is_replaced])
+            self.mark(times[is_replaced])
         begins = np.flatnonzero(np.diff(keys, prepend=-1))
         counts = np.diff(begins, append=len(keys))
         lows, highs = times[begins], times[begins + counts - 1]
@@ -126,7 +126,7 @@ class Overlaps:
         if is_touched.any():
             first = firsts.min(axis=1, where=is_touched, initial=GREATEST_TIME).repeat(counts)
             last = lasts.max(axis=1, where=is_touched, initial=LEAST_TIME).repeat(counts)
-            self._mark(times[(times >= first) & (times <= last)])
+            self.mark(times[(times >= first) & (times <= last)])
         self._add_spans(owners.ravel(), lows.repeat(owners.shape[1]), highs.repeat(owners.shape[1]))
 
     def _make_room(self, count: int) -> None:
@@ -152,7 +152,8 @@ class Overlaps:
         self._firsts[owners] = firsts[np.arange(_SPANS + 1) != closest + 1].reshape(-1, _SPANS)
         self._lasts[owners] = lasts[np.arange(_SPANS + 1) != closest].reshape(-1, _SPANS)
 
-    def _mark(self, times: Times) -> None:
+    def mark(self, times: Times) -> None:
+        """Note that these timestamps may occur twice."""
         if len(times):
             self._marks = np.zeros(1 << HASH_BITS, np.bool_) if self._marks is None else self._marks
             self._marks[hashed(times)] = True

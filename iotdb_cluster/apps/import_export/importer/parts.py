@@ -11,6 +11,7 @@ from iotdb_cluster.apps.import_export.importer.points import Points, no_points
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import Times
 
 type Expired = dict[str, tuple[int, int, int]]
@@ -57,6 +58,12 @@ class SourcePart(Protocol):
 
         The points of one series are in file order.
         """
+
+    def rows_of_points(self) -> Positions:
+        """The position of the row of each of the `points`."""
+
+    def shifted(self, shifts: Times) -> SourcePart:
+        """The same rows, with a distance in the cluster's unit added to the timestamp of each."""
 
     def are_rounded(self) -> Mask:
         """True for each of the `points` whose value lacks digits that the file has."""

@@ -16,8 +16,8 @@ from iotdb_cluster.apps.import_export.importer.sources.table import ignore_row
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile, show_summer_time
 from iotdb_cluster.apps.import_export.importer.time_columns import YEAR_S, advice_on_start
 from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
-from iotdb_cluster.client.tables.collisions import unit_that_keeps_apart
 from iotdb_cluster.client.tables.local_times import offset_before_gap, zone_that_repeats
+from iotdb_cluster.collisions.finding import unit_that_keeps_apart
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.messages.overwrites import advice_on_unit
 from iotdb_cluster.types.messages.wording import counted, plural
@@ -29,6 +29,7 @@ _COUNTER_YEARS = range(1969, 1973)
 """The years that result when row numbers or elapsed seconds are mistaken for timestamps."""
 _EXAMPLE_ROWS_MAX = 10_000
 _FIRST_RECENT_YEAR = 1990
+_KEEP_ALL = "--keep-all stores all of them, and moves each repeated one to the next free timestamp"
 _KEEP_LAST = "--keep-last stores the last value of each time. Nothing was written"
 _IMPORT = "import the file"
 
@@ -119,10 +120,12 @@ def check_repeats(surveys: Sequence[ImportProfile], repeats: Repeats, suggestion
             "If a column names the device, pass --device-column; if one has the rest of the time, pass --time-column "
             f"for each part{'; import files of different devices one by one' if len(surveys) > 1 else ''}"
         )
+    # Moving the rows would hide a wrong zone, so its remedy comes first.
+    remedies = (remedy, _KEEP_ALL) if winter or (zone and not suggestion) else (_KEEP_ALL, remedy)
     raise ValueRefused(
         f"{reader.layout.file}{' and others' if len(surveys) > 1 else ''}: {min(repeats.rows, rows):,} of {rows:,} "
         f"{plural(rows, 'row')} would be overwritten, such as {repeats.row_example.text(reader.format_time)}. "
-        f"{remedy}. {_KEEP_LAST}"
+        f"{'. '.join(remedies)}. {_KEEP_LAST}"
     )
 
 
@@ -134,13 +137,14 @@ def check_line_repeats(surveys: Sequence[LineSurvey], repeats: Repeats) -> None:
             f"{source.file.layout.file}{' and others' if len(surveys) > 1 else ''}: {repeats.rounded:,} "
             f"{plural(repeats.rounded, 'point')} would be overwritten, such as "
             f"{repeats.rounded_example.text(surveys[0].format_time)}. "
-            f"{advice_on_unit(source.precision, repeats.finer_unit, _IMPORT)}. {_KEEP_LAST}"
+            f"{_KEEP_ALL}. {advice_on_unit(source.precision, repeats.finer_unit, _IMPORT)}. {_KEEP_LAST}"
         )
     if repeats.corrected:
         raise ValueRefused(
             f"{surveys[0].source.file.layout.file}{' and others' if len(surveys) > 1 else ''}: later lines with the "
             f"same timestamp would change {counted(repeats.corrected, 'point')}, such as "
-            f"{repeats.corrected_example.text(surveys[0].format_time)}. If they are corrections, {_KEEP_LAST}"
+            f"{repeats.corrected_example.text(surveys[0].format_time)}. {_KEEP_ALL}. "
+            f"If they are corrections, {_KEEP_LAST}"
         )
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.client.tables.collisions import find_replaced
+from iotdb_cluster.collisions.finding import find_replaced
 from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, Times
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.schema import DataType

@@ -8,7 +8,7 @@ from numpy.typing import NDArray
 from iotdb_cluster.apps.import_export.importer.points import POINT, Names, Points
 from iotdb_cluster.client.calls.device_calls import rows_in
 from iotdb_cluster.client.internal_session import InternalSession
-from iotdb_cluster.client.tables.collisions import fingerprints
+from iotdb_cluster.collisions.finding import fingerprints
 from iotdb_cluster.storage.columns.blocks import Positions
 from iotdb_cluster.storage.columns.comparison import same_values
 from iotdb_cluster.storage.columns.frames import Mask

@@ -17,9 +17,11 @@ from iotdb_cluster.apps.import_export.importer.rounding import are_rounded_cells
 from iotdb_cluster.apps.import_export.importer.sources.table import ALL_ROWS, BadRow, spread
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.tables.arrow import TYPE_NAME
-from iotdb_cluster.client.tables.collisions import fingerprints
+from iotdb_cluster.collisions.finding import fingerprints
 from iotdb_cluster.errors import RowsRefused, StatusCode
 from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.values import Times
 
 TIME, DEVICE = "\0time", "\0device"
 """The names of the time and device columns in the tables that are passed to `insert_table`. No series can have them."""
@@ -87,6 +89,14 @@ class TablePart:
             points["type"] = STORED_AS[values.type_name]
             columns.append(points)
         return np.concatenate(columns)
+
+    def rows_of_points(self) -> Positions:
+        rows = np.arange(self.row_count)
+        own = [rows[values.at][mask_of(values.array.is_valid())] for values in self.rows.values]
+        return np.concatenate([rows[:0], *own])
+
+    def shifted(self, shifts: Times) -> TablePart:
+        return replace(self, rows=replace(self.rows, times=self.rows.times + shifts))
 
     def are_rounded(self) -> Mask:
         masks = [are_rounded_cells(self.reader, self.rows, values) for values in self.rows.values]

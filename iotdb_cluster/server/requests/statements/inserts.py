@@ -32,13 +32,14 @@ class InsertStatements:
         """Write the rows of INSERT statements together, and return an outcome for each.
 
         The caller has checked the privileges. A local time that the clocks repeat or skip refuses all statements. So
-        do values that collide, unless the client keeps the last value.
+        do values that collide, unless the client keeps the last value or all values.
         """
         self._update.doubt(next((statement.time_doubt for statement in statements if statement.time_doubt), ""))
         if not self._session.kind.refuses_collisions:
             return await self._insert(statements)
-        collisions = InsertCollisions(self._node, self._session, statements)
-        collisions.check()
+        collisions = InsertCollisions(self._update, statements)
+        if collisions.may_collide:
+            await collisions.resolve()
         outcomes = await self._insert(collisions.statements)
         collisions.note_stored(outcomes)
         return outcomes
@@ -47,8 +48,9 @@ class InsertStatements:
         self._update.doubt(statement.time_doubt)
         if not self._session.kind.refuses_collisions:
             return await self._insert_one(statement)
-        collisions = InsertCollisions(self._node, self._session, [statement])
-        collisions.check()
+        collisions = InsertCollisions(self._update, [statement])
+        if collisions.may_collide:
+            await collisions.resolve()
         await self._insert_one(collisions.statements[0])
         return collisions.note_stored([None])
 

@@ -111,6 +111,8 @@ class UpdateExecutor:
         with self._audit(statement):
             await self._check(statement)
             self.has_begun = True
+            if isinstance(statement, sql.DeleteData | sql.DeleteByValue | sql.DeleteTimeseries | sql.DropDatabases):
+                self._session.note_deletion()
             await self._execute(statement)
 
     async def _check(self, statement: sql.Statement) -> None:
@@ -164,6 +166,7 @@ class UpdateExecutor:
             return
         with self._audit(statement):
             self._permissions.check(statement)
+            self._session.note_deletion()
             await DeleteStatements(self._update).delete_up_to(patterns, last)
 
     async def insert(self, statements: Sequence[sql.InsertRows]) -> list[Outcome]:

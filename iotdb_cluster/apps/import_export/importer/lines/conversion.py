@@ -18,7 +18,7 @@ from iotdb_cluster.apps.import_export.importer.reader import are_no_dates
 from iotdb_cluster.apps.import_export.importer.rounding import are_rounded_by_float
 from iotdb_cluster.apps.import_export.importer.series_types import type_change
 from iotdb_cluster.apps.line_protocol.values import add_reason
-from iotdb_cluster.client.tables.collisions import fingerprints
+from iotdb_cluster.collisions.finding import fingerprints
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.storage.columns.arrow_arrays import ARROW
 from iotdb_cluster.storage.columns.frames import Column, Mask

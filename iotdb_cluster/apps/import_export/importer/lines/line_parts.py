@@ -1,7 +1,7 @@
 """Offers a parsed file of line protocol to the import in batches, which can be checked, written and compared."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 import numpy as np
@@ -21,6 +21,7 @@ from iotdb_cluster.apps.line_protocol.writer import LineWriter, Outcome, check_p
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.storage.columns.frames import Mask, ranges
+from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.shapes import Shapes
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.paths import name_of
@@ -96,6 +97,13 @@ class LinePart:
         is_text = points["type"] == DataType.TEXT
         points["value"][is_text] = [hash(cells.texts[place]) for place in cells.numbers[is_text].tolist()]
         return points
+
+    def rows_of_points(self) -> Positions:
+        return np.arange(self.row_count).repeat(np.diff(self._starts, append=len(self.times)))
+
+    def shifted(self, shifts: Times) -> LinePart:
+        times = self.cells.times + shifts[self.rows_of_points()] * self._unit_ns
+        return LinePart(self._source, replace(self.cells, times=times), self.excluded)
 
     def are_rounded(self) -> Mask:
         return np.zeros(len(self.times), np.bool_) if self.cells.is_rounded is None else self.cells.is_rounded

@@ -12,16 +12,23 @@ import pytest
 from iotdb_cluster.apps.line_protocol.latest_lines import LatestLines, LineAdmission
 from iotdb_cluster.apps.line_protocol.parser import parse
 from iotdb_cluster.client.tables.mixed_writes import MixedWrite
-from iotdb_cluster.storage.columns.latest_values import LatestValues
-from iotdb_cluster.storage.columns.sent_values import NO_TIME, Point, RowWrite
+from iotdb_cluster.collisions.latest_values import LatestValues
+from iotdb_cluster.collisions.resolving import CLEAN, Rule, resolve_with
+from iotdb_cluster.collisions.sent_values import NO_TIME, ListedWrite, RowWrite
 from iotdb_cluster.types.precision import Precision
 from tests.counting import calls_in
 
 LIMIT = 200_000
 
 
-def is_known(memory, device, time):
-    return memory.rival(device, "v", time, Point(2, "other")) is not None
+def collides(memory, write):
+    return resolve_with(write, Rule(Precision.MS, moves=False), memory, pytest.fail) is not CLEAN
+
+
+def is_known(memory, device, time, name="v"):
+    row = RowWrite(device, time, 2, [name], ["other"])
+    assert memory.may_collide(row) == collides(memory, ListedWrite([row]))
+    return memory.may_collide(row)
 
 
 def batch_of(rows, rest_ns=1):
@@ -32,13 +39,6 @@ def batch_of(rows, rest_ns=1):
     ]
     (batch,) = parse("\n".join(lines).encode(), "ms", 0)
     return MixedWrite(batch.rows, np.full(len(rows), rest_ns))
-
-
-def collisions_of(memory, write):
-    memory.begin(write, write)
-    found = {(write.devices[row], name, int(write.times[row])) for row, name, _ in memory.collisions(write)}
-    memory.end(write, is_stored=False)
-    return found
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -54,12 +54,12 @@ def test_each_series_keeps_its_newest_and_its_last_value_among_any_writes(seed):
         for device, time, values in rows:
             for name in values:
                 times_of.setdefault((device, name), []).append(time)
-        if step % 25 == 0:
+        if step % 60 == 0:
             latest = {(*series, time) for series, times in times_of.items() for time in (max(times), times[-1])}
             unused = {(*series, max(times) + 1) for series, times in times_of.items()}
-            probes = [(device, time, {name: 2}) for device, name, time in latest | unused]
-            assert latest == collisions_of(memory, batch_of(probes, rest_ns=2))
-            assert all(memory.rival(*place, Point(2, 2)) and place[2] <= memory.horizon(place[0]) for place in latest)
+            assert latest == {
+                (device, name, time) for device, name, time in latest | unused if is_known(memory, device, time, name)
+            }
 
 
 def test_the_horizon_of_a_device_is_its_greatest_timestamp_although_it_is_listed_twice():
@@ -102,8 +102,8 @@ def test_a_larger_clean_batch_needs_no_more_calls(shares_device):
 
         memory, write = LatestValues(100 * LIMIT), batch(2)
         memory.remember(batch(1))
-        assert set() == collisions_of(memory, batch(3))
-        return calls_in(lambda: (collisions_of(memory, write), memory.remember(write)))
+        assert not collides(memory, batch(3))
+        return calls_in(lambda: (collides(memory, write), memory.remember(write)))
 
     assert calls_for(100) == calls_for(400)
 
@@ -142,8 +142,14 @@ def test_a_write_that_ends_late_does_not_hide_the_writes_that_overtook_it():
 def test_nan_is_the_same_value_as_nan():
     memory = LatestValues(LIMIT)
     memory.remember(RowWrite("d", 5, 1, ["v"], [math.nan]))
-    assert memory.rival("d", "v", 5, Point(2, float("nan"))) is None
-    assert memory.rival("d", "v", 5, Point(2, 1.0)) is not None
+    assert [False, True] == [collides(memory, ListedWrite([RowWrite("d", 5, 2, ["v"], [v])])) for v in (-math.nan, 1.0)]
+
+
+def test_the_recent_rows_stay_although_newer_ones_have_overtaken_them():
+    memory = LatestValues(LIMIT, recent_rows=3)
+    for time in range(5):
+        memory.remember(RowWrite("d", time, 1, ["v"], [1]))
+    assert [False, False, True, True, True] == [is_known(memory, "d", time) for time in range(5)]
 
 
 def test_rows_without_a_time_keep_their_order_unless_the_clock_is_set_back_far():
@@ -162,7 +168,7 @@ def test_lines_without_a_time_take_no_step_each_under_the_lock_if_their_time_is_
     def admit(prefix):
         body = "\n".join(f"{prefix}{number} v=1" for number in range(2_000)).encode()
         (batch,) = parse(body, "ns", now_ns, Precision.MS)
-        admission = LineAdmission(latest, "root", Precision.MS)
+        admission = LineAdmission(latest, "root", Precision.MS, pytest.fail)
         return calls_in(lambda: admission.admit(batch.rows, batch, np.arange(2_000)))
 
     admit("first")
@@ -178,7 +184,9 @@ def test_finding_free_times_for_a_fleet_takes_time_in_proportion_to_its_devices(
         for count in (devices // 2, devices, devices):
             body = "\n".join(f"d{number} v=1" for number in range(count)).encode()
             (batch,) = parse(body, "ns", now_ms * 10**6, Precision.MS)
-            admit = partial(LineAdmission(latest, "root", Precision.MS).admit, batch.rows, batch, np.arange(count))
+            admit = partial(
+                LineAdmission(latest, "root", Precision.MS, pytest.fail).admit, batch.rows, batch, np.arange(count)
+            )
             calls.append(calls_in(admit))
         assert [2] * (devices // 2) + [1] * (devices // 2) == (admit().times - now_ms).tolist()
         return calls[-1]

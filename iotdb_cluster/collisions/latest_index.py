@@ -13,13 +13,11 @@ from operator import attrgetter
 import numpy as np
 import pyarrow as pa
 
+from iotdb_cluster.collisions.sent_values import DEVICE_FACTOR, RowsWrite, RowWrite, Write
 from iotdb_cluster.storage.columns.numbering import hashes_of
 from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.sent_values import RowsWrite, RowWrite, Write
 from iotdb_cluster.storage.columns.values import Times
 
-DEVICE_FACTOR = 0x1E37_79B9_7F4A_7C15
-"""An odd factor for the hash of a device, so that a device and a measurement cannot swap their parts in a key."""
 _TABLE_BYTES = 300
 """The estimated memory for the dictionary of a device's single rows."""
 _NEWEST_OF = attrgetter("newest")
