@@ -106,9 +106,13 @@ def import_(
         str, _option("|".join(IMPORT_FORMS), "CSV of IoTDB 0.10 (tool), of later ones, or of InfluxDB.")
     ] = "",
     guard: Annotated[bool, typer.Option(help="Read '=1+1 as =1+1, the counterpart of export's guard.")] = True,
+    keep_all: Annotated[
+        bool, typer.Option("--keep-all", help="Move rows of the same time to the next free timestamps.")
+    ] = False,
     keep_last: Annotated[
         bool, typer.Option("--keep-last", help="Let rows of the same time overwrite each other.")
     ] = False,
+    overwrite: Annotated[bool, typer.Option("--overwrite", help="Replace stored points by other values.")] = False,
     same_units: Annotated[
         bool, typer.Option("--same-units", help="Accept another spelling of the unit of a series.")
     ] = False,
@@ -157,12 +161,21 @@ def import_(
             types=parse_types(types),
             no_value=null or [],
             keep_last=keep_last,
+            keep_all=keep_all,
             same_units=same_units,
             guard=guard,
         )
         login = _Login(node, user, password, zone_named(time_zone))
         _import(
-            files, options, login, bad_rows, int(max_unpacked * GIB), dry_run=dry_run, resume=resume, compares=verify
+            files,
+            options,
+            login,
+            bad_rows,
+            int(max_unpacked * GIB),
+            dry_run=dry_run,
+            resume=resume,
+            compares=verify,
+            overwrite=overwrite,
         )
 
 
@@ -176,8 +189,9 @@ def _import(
     dry_run: bool,
     resume: bool,
     compares: bool,
+    overwrite: bool,
 ) -> None:
-    from iotdb_cluster.apps.import_export.importer.forecast import check_effects
+    from iotdb_cluster.apps.import_export.importer.forecast import check_effects, check_stored_points
     from iotdb_cluster.apps.import_export.importer.importer import open_import
     from iotdb_cluster.apps.import_export.importer.loader import StateFile, load, state_path
     from iotdb_cluster.apps.import_export.importer.sources.containers import STANDARD_INPUT
@@ -214,7 +228,7 @@ def _import(
         )
         if dry_run and job.refusal is None and session is not None and unit_session is not None:
             try:
-                check_effects(job, login.user, session, unit_session, on_progress, may_overwrite=True)
+                check_effects(job, login.user, session, unit_session, on_progress, may_overwrite=overwrite)
             except ValueRefused:
                 bar.say("\n".join(describe(job.layouts)))
                 raise
@@ -233,6 +247,9 @@ def _import(
             bar.stop()
             _report_verdict(verdict, bad_rows)
             return
+        # An interrupted import has passed this check, and may have left values that its later rows replace.
+        if not overwrite and not (state_file and state_file.state.rows):
+            check_stored_points(job, session, partial(show_progress, bar, "comparing"))
         done = load(job, session, on_progress=on_progress, bad_rows=bad_rows, state_file=state_file)
         bar.say(done.account)
     _report(done, bad_rows)
@@ -274,7 +291,7 @@ def _report_verdict(verdict: Verdict, bad_rows: Path | None) -> None:
     if verdict.missing or verdict.different:
         complain(
             "the cluster differs from the files. Check that the options are those of the import, and that this user "
-            "may read the series. Without --verify, the command writes the values of the files"
+            "may read the series. With --overwrite in place of --verify, the command writes the values of the files"
         )
     if verdict.rounded:
         complain(

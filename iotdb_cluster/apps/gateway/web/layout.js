@@ -26,6 +26,7 @@ const MORE = {
   year: { label: "Year of the first row", type: "number", read: Number },
   member: { label: "Sheet, file in a zip or list in JSON" },
   skip_bad: { label: "Leave out rows that cannot be read", type: "checkbox" },
+  keep_all: { label: "Keep all rows with the same time, by moving them", type: "checkbox" },
   keep_last: { label: "Keep the last of rows with the same time", type: "checkbox" },
   overwrite: { label: "Replace stored points", type: "checkbox" },
   same_units: { label: "Accept another spelling of a unit", type: "checkbox" },

@@ -1,4 +1,7 @@
-"""Compares an import with the cluster before it writes, so that a dry run or a preview shows what it would do."""
+"""Compares an import with the cluster before it writes, so that it replaces no stored value by accident.
+
+A dry run and the console also learn what else it would do.
+"""
 
 from collections.abc import Callable, Collection
 
@@ -47,6 +50,23 @@ def check_effects(
         verdict = verify(job, session, on_progress)
         _check_expired(job, verdict)
         _check_replaced(job, verdict, may_overwrite=may_overwrite)
+
+
+def check_stored_points(job: ImportJob, session: InternalSession, on_progress: Callable[[Progress], None]) -> None:
+    """Raise `ValueRefused` if a job that has no refusal would give stored points other values.
+
+    The files are read again only if their series have points in their time range. Series that the user may not read
+    seem to have none.
+    """
+    plan = job.accepted_plan()
+    surveys = [each for each in (*plan.surveys, *plan.line_surveys) if each.rows]
+    if not plan.types.existing or not surveys:
+        return
+    series = map(split_series, map(plan.types.real_path, plan.types.existing))
+    devices, measurements = (sorted(set(own)) for own in zip(*series, strict=True))
+    first, last = min(each.first for each in surveys), max(each.last for each in surveys)
+    if next(session.scan_pages(devices, measurements, first, last), None) is not None:
+        _check_replaced(job, verify(job, session, on_progress), may_overwrite=False)
 
 
 def _check_expired(job: ImportJob, verdict: Verdict) -> None:

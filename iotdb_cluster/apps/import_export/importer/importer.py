@@ -24,12 +24,14 @@ from iotdb_cluster.apps.import_export.importer.lines.line_file import LineFile, 
 from iotdb_cluster.apps.import_export.importer.lines.line_parts import LineSource
 from iotdb_cluster.apps.import_export.importer.lines.line_survey import LineSurvey
 from iotdb_cluster.apps.import_export.importer.mixed_sensors import (
+    ROWS_OF_TURN_MAX,
     check_ids,
     check_results,
     check_tags,
     doubt_on_interleaved,
     series_of_several_results,
 )
+from iotdb_cluster.apps.import_export.importer.moved_rows import RowMover
 from iotdb_cluster.apps.import_export.importer.overlaps import Overlaps, Repeats
 from iotdb_cluster.apps.import_export.importer.parts import Progress, Source, all_parts
 from iotdb_cluster.apps.import_export.importer.plausibility import (
@@ -59,6 +61,8 @@ from iotdb_cluster.errors import CommandRefused, MalformedInput, PathIllegal, Re
 from iotdb_cluster.system.option_defaults import UNPACKED_MAX_BYTES
 from iotdb_cluster.system.temporary_files import temporary_directory
 from iotdb_cluster.types.dates.time_zones import normalised
+from iotdb_cluster.types.messages.overwrites import cannot_move
+from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import name_of
 from iotdb_cluster.types.precision import Precision
 
@@ -80,6 +84,7 @@ class Plan:
     types: SeriesTypes
     overlaps: Overlaps
     repeats: Repeats
+    moved_rows: int = 0
 
     def format_time(self, time: int) -> str:
         return (self.surveys[0].reader if self.surveys else self.line_surveys[0]).format_time(time)
@@ -247,6 +252,12 @@ class _Planner:
             check_times(survey, options)
         for line_survey in plan.line_surveys:
             check_line_times(line_survey, options)
+        if (
+            options.keep_all
+            and (plan.repeats.rows or plan.repeats.rounded or plan.repeats.corrected)
+            and not plan.types.problems
+        ):
+            plan = self._with_moved_rows(plan)
         self._check(plan, options, suggestion, unknown_zone=None if is_zone_known else zone)
         self._job.layouts[-1].notes += notes_on_repeats(plan.repeats, plan.format_time)
         self._job.plan = plan
@@ -279,11 +290,32 @@ class _Planner:
             check_tags(plan.surveys, layouts, is_guessed=has_choice and not options.form)
             if not options.keep_last:
                 check_repeats(plan.surveys, plan.repeats, suggestion)
+            if not (options.keep_last or options.keep_all):
                 check_line_repeats(plan.line_surveys, plan.repeats)
             check_ids(plan.surveys, layouts)
-            if has_choice and not plan.repeats.points and (doubt := doubt_on_interleaved(plan.surveys)):
+            if (
+                has_choice
+                and not (plan.repeats.points or plan.moved_rows)
+                and (doubt := doubt_on_interleaved(plan.surveys))
+            ):
                 layouts[-1].doubts.append(doubt)
         refusals.raise_with_doubts(layouts)
+
+    def _with_moved_rows(self, plan: Plan) -> Plan:
+        """Return the plan in which repeated rows have free timestamps. Raises `ValueRefused` if one finds none."""
+        mover = RowMover(plan.names, plan.types, self._session, self._precision)
+        sources, count, farthest, stuck = mover.move(
+            plan.sources, plan.overlaps, self._job.directory, self._on_progress
+        )
+        if stuck:
+            raise ValueRefused(cannot_move(stuck.text(plan.format_time), self._precision))
+        if count:
+            note = (
+                f"--keep-all moves {counted(count, 'row')} to free timestamps, by up to {farthest:,} {self._precision}"
+            )
+            self._job.layouts[-1].notes.append(note)
+        repeats = plan.overlaps.count(self._marked_points(sources, plan.overlaps), plan.names, self._job.directory)
+        return replace(plan, sources=sources, repeats=repeats, moved_rows=count)
 
     def _divide_joined_files(self, plan: Plan, options: ImportOptions, zone: str) -> bool:
         """Split concatenated files into tables where a later header states another time zone or date format.
@@ -342,7 +374,7 @@ class _Planner:
                 continue
             if candidate.is_safe and _is_clearly_better(other, plan):
                 return other, ()
-            if plan.repeats.rows and not suggestion and _has_real_devices(other, plan):
+            if plan.repeats.rows and not suggestion and _has_real_devices(other, plan) and _interleave(other, plan):
                 suggestion = other.surveys[0].reader.layout.device_columns or candidate.names
         return plan, suggestion
 
@@ -431,6 +463,17 @@ def _has_real_devices(with_devices: Plan, plan: Plan) -> bool:
     """
     more = with_devices.key_count - plan.key_count
     return names_repeat(with_devices.key_count, with_devices.rows) and more <= plan.repeats.rows
+
+
+def _interleave(with_devices: Plan, plan: Plan) -> bool:
+    """Tell whether the rows of more devices would run side by side in time.
+
+    They do if they alternate, or if the time turns back where the next name begins. The steps of a test program only
+    follow each other, although they may keep rows apart, too.
+    """
+    changes = sum(each.key_changes for each in with_devices.surveys) - sum(each.key_changes for each in plan.surveys)
+    alternate = changes >= with_devices.key_count - plan.key_count + 1 and ROWS_OF_TURN_MAX * changes >= plan.rows
+    return alternate or 2 * plan.turns >= changes
 
 
 def _is_clearly_better(with_devices: Plan, plan: Plan) -> bool:

@@ -70,6 +70,8 @@ class ImportOptions:
     no_value: Sequence[str] = ()
     keep_last: bool = False
     """If True, rows may overwrite each other, and the last value of each timestamp is stored."""
+    keep_all: bool = False
+    """If True, a row that would overwrite another one moves to the next free timestamp."""
     same_units: bool = False
     """If True, units that differ count as spellings of the same one, unless both are well known."""
     guard: bool = True
@@ -79,6 +81,8 @@ class ImportOptions:
         self.separator = _SEPARATOR_NAMES.get(self.separator, self.separator)
         if len(self.separator.encode(errors="replace")) > 1 or self.separator in ('"', "\r", "\n", "\0"):
             raise ValueRefused(f"--separator '{shown(self.separator)}': pass one ASCII character, 'tab' or 'space'")
+        if self.keep_all and self.keep_last:
+            raise ValueRefused("--keep-last drops the rows that --keep-all keeps: pass only one of them")
         self.time_format = in_basic_codes(self.time_format)
         if self.decimal not in ("", ".", ","):
             raise ValueRefused(f"--decimal '{shown(self.decimal)}': pass '.' or ','")

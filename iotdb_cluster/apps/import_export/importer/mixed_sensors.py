@@ -17,7 +17,7 @@ from iotdb_cluster.sql.names import path_text
 
 _NUMBERED_SENSORS_MAX = 20
 """A column with more distinct numbers than this, in no regular order, is taken for values and not for sensor ids."""
-_ROWS_OF_TURN_MAX = 4
+ROWS_OF_TURN_MAX = 4
 """The most rows, on average, for which a column keeps its value if it names sensors that report alternately.
 
 A shift or a state lasts longer.
@@ -90,7 +90,7 @@ def _check_ids(survey: ImportProfile, column: IdColumn, layout: Layout) -> None:
         return
     others = [each for each, found in survey.columns.items() if each.place != column.place and found.kinds.any()]
     come_back = column.changes >= len(column.ids)
-    take_turns = come_back and _ROWS_OF_TURN_MAX * column.changes >= survey.rows
+    take_turns = come_back and ROWS_OF_TURN_MAX * column.changes >= survey.rows
     # In a file that is sorted by id, the time turns back where the next id begins.
     turns_back = int(column.steps[survey.steps.argmin()])
     begin_again = turns_back > 0 and 2 * turns_back >= max(column.changes, survey.turns)

@@ -1,0 +1,181 @@
+"""Finds free timestamps for the rows of an import that would overwrite each other, for `--keep-all`.
+
+The rows of a file may come in any order, and need not fit into memory. So one pass saves all points, which are then
+resolved in the order of time, as a collector's requests would be. The result is how far each row moves.
+"""
+
+import tempfile
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import partial
+from itertools import pairwise, starmap
+from pathlib import Path
+from typing import IO, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.apps.import_export.importer.overlaps import Example, Overlaps
+from iotdb_cluster.apps.import_export.importer.parts import Progress, Source, SourcePart, all_parts
+from iotdb_cluster.apps.import_export.importer.points import POINT, Names, Points
+from iotdb_cluster.apps.import_export.importer.series_types import SeriesTypes
+from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, ignore_row
+from iotdb_cluster.client.calls.device_calls import rows_in
+from iotdb_cluster.client.internal_session import InternalSession
+from iotdb_cluster.collisions.finding import value_keys
+from iotdb_cluster.collisions.latest_values import LatestValues
+from iotdb_cluster.collisions.resolving import Rule, resolve_with
+from iotdb_cluster.collisions.sent_values import RowsWrite, SentValues
+from iotdb_cluster.collisions.stored_points import StoredPoints
+from iotdb_cluster.storage.columns.numbering import Coded, hashes_of
+from iotdb_cluster.storage.columns.point_groups import point_groups
+from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.values import DECIMALS
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.paths import series_path, split_series
+from iotdb_cluster.types.precision import GREATEST_TIME, Precision
+from iotdb_cluster.types.schema import DataType
+
+REQUEST_POINTS = 100_000
+_SAMPLES_OF_REQUEST = 100
+_MEMORY_MAX_BYTES = 128 * MIB
+_ROW_POINT = np.dtype([*POINT.descr, ("row", "i8")])
+"""A point with the number of its row among those of all files."""
+
+
+class Moves(NamedTuple):
+    sources: Sequence[Source]
+    """The files, with the new timestamps."""
+    rows: int
+    farthest: int
+    stuck: Example | None = None
+    """A point that finds no free timestamp. If there is one, the other fields mean nothing."""
+
+
+class RowMover:
+    """Moves the rows of some files. `session` is None if there is no cluster to compare with."""
+
+    def __init__(self, names: Names, types: SeriesTypes, session: InternalSession | None, precision: Precision) -> None:
+        self._names = names
+        self._types = types
+        self._session = session
+        self._precision = precision
+
+    def move(
+        self, sources: Sequence[Source], overlaps: Overlaps, directory: Path, on_progress: Callable[[Progress], None]
+    ) -> Moves:
+        """Find the moves, and mark the new timestamps in `overlaps`. They are kept in a file in `directory`."""
+        memory, rule = LatestValues(_MEMORY_MAX_BYTES), Rule(self._precision, moves=True, replaces=False)
+        count = farthest = 0
+        with tempfile.TemporaryFile(dir=directory) as file:
+            runs, first_rows = _saved_points(sources, file, on_progress)
+            shifts = np.memmap(directory / "shifts", np.int32, "w+", shape=first_rows[-1])
+            for points in _in_order_of_time(runs):
+                write = _PointsWrite(points, self._names)
+                resolution = resolve_with(write, rule, memory, partial(self._fill, write))
+                for row, series, *_ in resolution.refused:
+                    return Moves(sources, 0, 0, Example(series, write.times.item(row)))
+                resolution.remember()
+                if resolution.times is not None:
+                    shifts[write.numbers] = own = resolution.times - write.times
+                    overlaps.mark(resolution.times[own != 0])
+                    count, farthest = count + np.count_nonzero(own), max(farthest, int(own.max()))
+        moved = [_MovedSource(source, shifts[first:]) for source, first in zip(sources, first_rows, strict=False)]
+        return Moves(moved, int(count), farthest)
+
+    def _fill(self, write: _PointsWrite, stored: StoredPoints) -> None:
+        """Add the stored points, except those at the files' own timestamps. Only `--overwrite` decides about these."""
+        for _, paths, first, last in stored.scans():
+            given = {self._types.real_path(path): path for path in paths if path in self._types.existing}
+            if not given or self._session is None:
+                continue
+            devices, measurements = (sorted(set(own)) for own in zip(*map(split_series, given), strict=True))
+            for page in self._session.scan_pages(devices, measurements, first, last):
+                for group in point_groups(rows_in(page)):
+                    real = starmap(series_path, group.series)
+                    series, times = Coded([given.get(path, path) for path in real], group.series_of), group.times
+                    others = (~np.isin(hashes_of(series) + times, write.point_keys())).nonzero()[0]
+                    stored.add(_no_devices(len(others)), series.take(others), times[others], group.values[others])
+
+
+class _PointsWrite(RowsWrite):
+    """Some rows of an import. A row of a table may span devices, so each measurement is a whole path."""
+
+    __slots__ = ("_values", "numbers")
+
+    def __init__(self, points: Points, names: Names) -> None:
+        points = points[points["row"].argsort(kind="stable")]
+        self.numbers, firsts, row_of = np.unique(points["row"], return_index=True, return_inverse=True)
+        """The number of each row among those of all files."""
+        super().__init__(_no_devices(len(firsts)), points["time"][firsts], points["rest_ns"][firsts].clip(0), 0)
+        keys = points["device"].astype(np.int64) << 32 | points["measurement"]
+        _, examples, series_of = np.unique(keys, return_index=True, return_inverse=True)
+        is_integer = ~np.isin(points["type"], [*DECIMALS, DataType.TEXT])
+        values = np.where(is_integer, value_keys(points["value"]), points["value"])
+        self._values = SentValues(row_of, Coded(list(map(names.series_of, points[examples])), series_of), values)
+
+    def values_in(self, rows: Positions) -> SentValues:
+        row_of, names, keys = self._values
+        chosen = np.isin(row_of, rows).nonzero()[0]
+        return SentValues(row_of[chosen], names.take(chosen), keys[chosen])
+
+    def point_keys(self) -> NDArray[np.int64]:
+        return hashes_of(self._values.names) + self.times[self._values.rows]
+
+
+def _no_devices(count: int) -> Coded[str]:
+    return Coded([""], np.zeros(count, np.intp))
+
+
+def _saved_points(
+    sources: Sequence[Source], file: IO[bytes], on_progress: Callable[[Progress], None]
+) -> tuple[list[Points], list[int]]:
+    """Save the points of each part of the files, sorted by time, and return views of these runs.
+
+    Also return the number of each file's first row, followed by the number of all rows.
+    """
+    ends, first_rows, rows = [0], [0], 0
+    total, before = sum(source.size for source in sources), 0
+    for source in sources:
+        for part, done, _ in all_parts([source], ignore_row):
+            given = part.points()
+            points = np.empty(len(given), _ROW_POINT)
+            points[list(POINT.names or ())], points["row"] = given, rows + part.rows_of_points()
+            file.write(points[points["time"].argsort(kind="stable")].tobytes())
+            ends.append(ends[-1] + len(points))
+            rows += part.row_count
+            on_progress(Progress(before + done, total))
+        first_rows.append(rows)
+        before += source.size
+    file.flush()
+    saved = np.memmap(file, _ROW_POINT, "r").view(np.ndarray)
+    return [saved[first:end] for first, end in pairwise(ends) if first < end], first_rows
+
+
+def _in_order_of_time(runs: Sequence[Points]) -> Iterator[Points]:
+    """Merge sorted runs into ascending time ranges of about `REQUEST_POINTS` points."""
+    step = max(1, REQUEST_POINTS // _SAMPLES_OF_REQUEST)
+    samples = np.sort(np.concatenate([run["time"][::step] for run in runs]))
+    lasts = np.append(np.unique(samples[_SAMPLES_OF_REQUEST::_SAMPLES_OF_REQUEST]), GREATEST_TIME)
+    bounds = np.array([[0, *run["time"].searchsorted(lasts, "right")] for run in runs])
+    for firsts, ends in pairwise(bounds.T):
+        if parts := [runs[run][firsts[run] : ends[run]] for run in (firsts < ends).nonzero()[0].tolist()]:
+            yield np.concatenate(parts)
+
+
+@dataclass(frozen=True, slots=True)
+class _MovedSource:
+    """A `Source` whose rows have moved. `shifts` begins with the distance of each, in the cluster's unit."""
+
+    source: Source
+    shifts: NDArray[np.int32]
+
+    @property
+    def size(self) -> int:
+        return self.source.size
+
+    def parts(self, on_bad: BadRow) -> Iterator[SourcePart]:
+        first = 0
+        for part in self.source.parts(on_bad):
+            yield part.shifted(np.array(self.shifts[first : first + part.row_count], np.int64))
+            first += part.row_count
