@@ -67,7 +67,7 @@ def kind_at_login(protocol: ClientProtocol, configuration: Mapping[str, str]) ->
         return ClientKind(name)
     if GUARDED in configuration:
         return ClientKind.TOOL
-    return ClientKind.INTERNAL if _is_of_0_13(configuration) else ClientKind.GENERATED
+    return ClientKind.LIBRARY if _is_of_0_13(configuration) else ClientKind.GENERATED
 
 
 def states_its_times(configuration: Mapping[str, str]) -> bool:

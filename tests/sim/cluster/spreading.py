@@ -10,6 +10,7 @@ from iotdb_cluster.errors import RequestError, StatusCode, Unreachable
 from iotdb_cluster.protocol.wire.idl import STRUCTS
 from iotdb_cluster.topology.placement import ALL_GROUPS
 from iotdb_cluster.types.buckets import AUTO_GROUPS
+from iotdb_cluster.types.client_kinds import CLIENT_KIND, ClientKind
 from iotdb_cluster.types.dialect import SQL, SqlDialect
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.schema import DataType
@@ -27,7 +28,8 @@ LIMITS = (ALL_GROUPS, AUTO_GROUPS, 1, 1, 2, 3)
 
 MOST_ALTERS = 16
 
-OWN_CLIENT = {SQL: SqlDialect.V2020.on_wire}
+OWN_CLIENT = {SQL: SqlDialect.V2020.on_wire, CLIENT_KIND: ClientKind.INTERNAL.value}
+"""Random statements are full of what would be slips for a user, so this client is not guarded against them."""
 """The login of a client whose new databases are spread if the cluster has more nodes than replicas."""
 
 _InsertRows = STRUCTS["TSInsertInBatchReq"].make

@@ -1,6 +1,6 @@
 """Refuses a TTL or a time bound whose number is probably in the wrong unit, and would delete or select far too much.
 
-Clients of IoTDB 0.10 are never refused, because they keep the behaviour of that release.
+Clients of IoTDB 0.10 and programs that copy data are never refused (`types/client_kinds.py`).
 """
 
 import re
@@ -35,7 +35,7 @@ def check_ttl_unit(update: UpdateContext, statement: SetTtl) -> None:
     Many users take `m` for months. Programs that were written for IoTDB use it, so they may from an hour up.
     """
     kind, written, ttl_ms = update.session.kind, statement.written, statement.ttl_ms
-    if kind is ClientKind.IOTDB_2020 or ttl_ms == FOR_EVER:
+    if not kind.refuses_slips or ttl_ms == FOR_EVER:
         return
     if written.isdecimal() and (not ttl_ms or ttl_ms % _HOUR_MS):
         raise DoubtfulStatement(
@@ -48,15 +48,10 @@ def check_ttl_unit(update: UpdateContext, statement: SetTtl) -> None:
 
 def note_on_bare_ttl(update: UpdateContext, statement: SetTtl) -> str:
     """Return a sentence that states the duration of a TTL without a unit, and otherwise ""."""
-    if (
-        update.session.kind is ClientKind.IOTDB_2020
-        or statement.ttl_ms == FOR_EVER
-        or not statement.written.isdecimal()
-    ):
+    written, ttl_ms = statement.written, statement.ttl_ms
+    if not (update.session.kind.refuses_slips and written.isdecimal()) or ttl_ms == FOR_EVER:
         return ""
-    return (
-        f"the TTL {statement.written} counts milliseconds, so points are kept for {duration_in_words(statement.ttl_ms)}"
-    )
+    return f"the TTL {written} counts milliseconds, so points are kept for {duration_in_words(ttl_ms)}"
 
 
 async def check_bounds(update: UpdateContext, statement: DeleteData, rules: Rules) -> None:
@@ -65,7 +60,7 @@ async def check_bounds(update: UpdateContext, statement: DeleteData, rules: Rule
     A bound that was written as a date always passes. That is how to delete points that were stored in a wrong unit.
     """
     node, bounds = update.node, statement.bare_times
-    if update.session.kind is ClientKind.IOTDB_2020:
+    if not update.session.kind.refuses_slips:
         return
     if bounds is None:
         bounds = BareTime(statement.first), BareTime(statement.last)
