@@ -31,8 +31,9 @@ def test_a_plain_client_of_2020_gains_nothing(node, session, new_name, statement
         ours.execute(statement.format(database))
 
 
-def open_session(client, dialect):
-    login = RPC.TSOpenSessionReq(client_protocol=0, username="root", password="root", configuration={"sql": dialect})
+def open_session(client, dialect, **more):
+    configuration = {"sql": dialect, **more}
+    login = RPC.TSOpenSessionReq(client_protocol=0, username="root", password="root", configuration=configuration)
     return client.openSession(login)
 
 
@@ -57,7 +58,8 @@ def test_the_clients_of_the_last_release_keep_their_dialect(node, session, new_n
     database = new_name()
     do(session, f"INSERT INTO {database}.d(timestamp, s) VALUES(1, 1)")
     with stock("TSIService", node.client_address) as client:
-        assert column_count == len(run(client, open_session(client, sent), f"SELECT * FROM {database}").columns)
+        opened = open_session(client, sent, newest_format="")
+        assert column_count == len(run(client, opened, f"SELECT * FROM {database}").columns)
 
 
 @pytest.mark.parametrize(
