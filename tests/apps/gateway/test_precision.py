@@ -267,7 +267,8 @@ def test_grafana_counts_in_milliseconds_on_both_ways(doors: Doors) -> None:
 def test_a_time_that_does_not_fit_is_refused(doors: Doors) -> None:
     session, late = doors.session, datetime(2400, 1, 1, tzinfo=UTC)
     if doors.unit == "us":
-        with Session([session.node], dialect="2020") as old:  # The current dialect refuses times after 2286.
+        # Only this combination takes times after 2286.
+        with Session([session.node], dialect="2020", elapsed_times=True) as old:
             old.insert_row("root.late.d", late, ["s"], [1])
         assert [int(late.timestamp()) * 10**6] == times_of(doors, "root.late.d")
         return
