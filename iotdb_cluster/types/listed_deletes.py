@@ -29,10 +29,12 @@ def listed_pattern(text: str) -> str:
 
 
 @lru_cache(_CACHED_LISTS)
+def listed_items(text: str) -> tuple[DeletedTimes, ...]:
+    entries = json.loads(text[text.rindex("\n") :])
+    return tuple(DeletedTimes(device, tuple(names), SpanList.of_steps(steps)) for device, names, steps in entries)
+
+
+@lru_cache(_CACHED_LISTS)
 def listed_series(text: str) -> Mapping[str, SpanList]:
     """Return the deleted time ranges by the path of their series."""
-    by_series: dict[str, SpanList] = {}
-    for device, measurements, steps in json.loads(text[text.rindex("\n") :]):
-        spans = SpanList.of_steps(steps)
-        by_series.update((series_path(device, name), spans) for name in measurements)
-    return by_series
+    return {series_path(device, name): spans for device, names, spans in listed_items(text) for name in names}

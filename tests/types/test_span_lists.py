@@ -4,6 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from iotdb_cluster.storage.columns.time_lists import gaps_of, grouped
 from iotdb_cluster.types import spans
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
@@ -26,6 +27,27 @@ def test_a_list_is_searched_like_its_times(points, first, last):
     expected = {time for time in points if first <= time <= last}
     listed = list_of(points)
     assert (expected, bool(expected)) == (times_in(listed.within(first, last)), listed.meets(first, last))
+    assert ((min(expected), max(expected)) if expected else None) == listed.extent(first, last)
+    assert first > last or (len(expected) == last - first + 1) == listed.covers(first, last)
+
+
+@given(st.lists(st.sets(st.sampled_from([LEAST_TIME, GREATEST_TIME]) | times), max_size=3))
+def test_the_gaps_of_lists_have_all_other_times(sets):
+    expected = spans.spans_without((time, time) for points in sets for time in points)
+    assert expected == list(gaps_of(*map(list_of, sets)))
+
+
+def test_series_with_the_same_times_share_an_item():
+    early, late, both = list_of([1]), list_of([3]), list_of([1, 3])
+    deleted = [
+        ("a", ("u", "v"), early),
+        ("a", ("u",), late),
+        ("a", ("w",), both),
+        ("b", ("u",), both),
+        ("c", ("u",), SpanList()),
+    ]
+    expected = [("a", ("u", "w"), both), ("a", ("v",), early), ("b", ("u",), both)]
+    assert expected == grouped(DeletedTimes(*each) for each in deleted)
 
 
 @given(st.sets(st.sampled_from([LEAST_TIME, GREATEST_TIME]) | times))

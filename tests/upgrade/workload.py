@@ -365,6 +365,13 @@ def deletes_of_format_13(session, turn):
         session.execute(f"DELETE FROM {series} WHERE v = {turn + 0.5}")
 
 
+def deletes_of_format_14(session, turn):
+    """Each round deletes scattered rows from two of a device's three series, which then share a list."""
+    rows = [("root.listed.shared", 100 * turn + at, ["u", "v", "w"], [at % 20 + 0.5, 1.5, 2.5]) for at in range(60)]
+    session.insert_rows(rows)
+    session.execute(f"DELETE FROM root.listed.shared.v, root.listed.shared.w WHERE u = {turn + 0.5}")
+
+
 def results_of_format_13(session, turn):
     """Each round empties a window of a continuous query, whose target then refuses the results of earlier runs."""
 
@@ -495,5 +502,7 @@ if __name__ == "__main__":
                 results_of_format_13(session, turn)
                 renames_of_format_13(session, turn, address)
                 interrupted_renames_of_format_13(session, turn, address)
+            if number >= 14:
+                deletes_of_format_14(session, turn)
     if number >= 13:
         passwords_of_format_13(connect, address)

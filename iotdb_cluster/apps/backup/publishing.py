@@ -373,7 +373,8 @@ def _input_digest(part: BackupPart, file: DataFile) -> str:
     the points of the files between them.
     """
     hiding = [
-        (each.path, each.since, each.until, sorted(each.buckets or ()), *sorted(each.exceptions), *(each.listed or ()))
+        (each.path, each.since, each.until, sorted(each.buckets or ()), *sorted(each.exceptions))
+        + ((each.listed.digest,) if each.listed else ())
         for each in part.content.deletions
         if each.hides_in(file.clean, file.min_time, file.max_time)
     ]

@@ -16,10 +16,12 @@ from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPo
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.patterns import Pattern
-from iotdb_cluster.types.plans import DeletePlan
+from iotdb_cluster.types.plans import DeletePlan, DeleteTimesPlan
+from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
+from iotdb_cluster.types.spans import union
 from tests.storage.timeseries.aggregates import EVER, I, aggregated
 from tests.storage.timeseries.test_device_scan import scanned_rows
-from tests.storage.timeseries.timeseries_model import create, tablet
+from tests.storage.timeseries.timeseries_model import create, read_all, tablet
 
 NODES = ("a", "a0", "`a.b`")
 DEVICES = tuple(sorted(".".join(("root", *nodes)) for depth in (1, 2, 3) for nodes in product(NODES, repeat=depth)))
@@ -83,6 +85,43 @@ def test_deletions_of_all_devices_are_not_listed_again_for_each_device_with_its_
     lookup = deletion_lookup.DeletionLookup(devices, deletions)
     numbers = sum(table.size for table in vars(lookup).values() if isinstance(table, np.ndarray))
     assert len(deletions) <= numbers <= 5 * (len(devices) + len(deletions))
+
+
+def test_a_list_of_time_ranges_is_stored_once_for_all_its_series():
+    spans = SpanList.of((time, time) for time in range(0, 2_000, 2))
+    deletions = [Deletion(number, f"root.sg.d.s{number}", 1_998, 0, listed=spans) for number in range(1, 1_001)]
+    lookup = deletion_lookup.DeletionLookup(("root.sg.d",), deletions)
+    (hits,) = lookup.hits_of_devices(0, 1, 1_996, np.arange(1))
+    assert (1_000, set(spans.within(1, 1_996))) == (len(hits.places), lookup.spans_of(hits))
+    assert [] == list(lookup.hits_of_devices(0, 7, 7, np.arange(1)))
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_all_reads_follow_lists_that_some_series_share(bench_over, seed):
+    random, bench = Random(seed), bench_over(statistics_rows=2, rows_per_row_group=25)
+    device, names = "root.sg.d", "stu"
+    bench.device(device, **dict.fromkeys(names, I))
+    points = {name: {} for name in names}
+    for number in range(1, 13):
+        times = range(60) if number == 1 else sorted(random.sample(range(60), 3))
+        bench.write(tablet(device, dict.fromkeys(names, (I, [number] * len(times))), list(times)))
+        if number % 5 == 1:
+            bench.flush()
+        # The ends stay the same, so that only the lists tell some deletions apart.
+        gone, deleted = {0, 59, *random.sample(range(60), 12)}, random.sample(names, 2)
+        spans = SpanList.of(union((time, time) for time in gone))
+        bench.write(DeleteTimesPlan("root.sg", (DeletedTimes(device, tuple(deleted), spans),)))
+        for name, own in points.items():
+            own |= dict.fromkeys(times, number)
+            for time in gone if name in deleted else ():
+                own.pop(time, None)
+        rows = scanned_rows(bench.store, DeviceScan([device], None, *EVER, RowChoice.ALL), PageLimits(10_000, 1))
+        sums = aggregated(bench.store, {f"{device}.{name}": I for name in names}, {Function.SUM}, EVER)
+        for name, own in points.items():
+            assert own == {time: int(cells[name]) for _, time, cells in rows if name in cells}
+            assert sorted(own.items()) == read_all(bench.store, f"{device}.{name}")
+        assert [sum(own.values()) for own in points.values()] == [total for (total,) in sums.values()]
+        assert [points["s"][max(points["s"])]] == last_value(bench)
 
 
 def test_cached_sums_follow_each_change_of_the_visible_points(bench_over, monkeypatch):

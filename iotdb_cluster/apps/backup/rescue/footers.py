@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.timeseries.jobs.file_rows import first_visible_series
-from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList, spans_left
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList, leaves_times
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.storage.timeseries.parquet.file_layout import shares_of_file
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
@@ -78,7 +78,7 @@ def is_hidden(opened: OpenedFiles, source: Indexed, deletions: DeletionList, dev
     hiding = hiding_in(file, deletions.for_series(series_path(device, key[0])))
     if not hiding:
         return False
-    if not spans_left(hiding, file.clean, file.min_time, file.max_time):
+    if not leaves_times(hiding, file.clean, file.min_time, file.max_time):
         return True
     return first_visible_series(opened, source, hiding, frozenset({device}), frozenset({key})) is None
 

@@ -56,7 +56,7 @@ class MovePlan:
         range_sources = RangeSources(self._offer, source.helpers, is_move=True)
         holdings = self._with_earlier_files(earlier)
         plan = await plan_copy(self._offer, holdings, between_ranges=give_way, range_sources=range_sources)
-        content = MoveContent(plan.manifest.covered, plan.manifest.databases, plan.manifest.deletions)
+        content = MoveContent.of(plan.manifest)
         check_digests(content)
         self._remember_checksums(plan)
         path_of = {(file.database, file.digest): plan.sources[file.directory_path].path for file in plan.fetched}

@@ -7,7 +7,7 @@ creation are valid in one store only, so `translated` adapts them.
 
 from bisect import bisect_right
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from itertools import accumulate
 
@@ -21,6 +21,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import (
     Manifest,
 )
 from iotdb_cluster.types.buckets import Buckets, is_in
+from iotdb_cluster.types.formats import FORMAT_2, Feature, supports
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.paths import is_prefix, nodes_of
 
@@ -38,6 +39,12 @@ class MoveContent:
     deletions: tuple[Deletion, ...] = ()
     version: int = MANIFEST_VERSION
     """The version of the manifest's encoding. It is 1 only in a move that was begun in format 1."""
+    format: int = field(default=FORMAT_2, compare=False)
+    """A format that the source's cluster has reached. It decides how lists of deleted time ranges are encoded."""
+
+    @classmethod
+    def of(cls, manifest: Manifest) -> MoveContent:
+        return cls(manifest.covered, manifest.databases, manifest.deletions, manifest.version, manifest.format)
 
     @property
     def paths(self) -> tuple[str, ...]:
@@ -67,14 +74,17 @@ class MoveContent:
             return None
         databases = tuple(replace(each, files=files[each.path, each.incarnation]) for each in self.databases)
         deletions = tuple(each for each in own.deletions if any(is_prefix(path, each.path) for path in self.paths))
-        return replace(self, databases=databases, deletions=deletions)
+        return replace(self, databases=databases, deletions=deletions, format=own.format)
 
     def encode(self) -> bytes:
         """Encode the content for an install entry. Equal contents give equal bytes."""
         return self.as_manifest().encode()
 
     def as_manifest(self) -> Manifest:
-        return Manifest(self.covered, b"", self.databases, self.deletions, version=self.version)
+        manifest = Manifest(self.covered, b"", self.databases, self.deletions, version=self.version)
+        # Replicas may have reached different formats, which must not change the bytes of other contents.
+        shares_lists = supports(self.format, Feature.SHARED_TIME_LISTS) and any(each.listed for each in self.deletions)
+        return replace(manifest, format=self.format) if shares_lists else manifest
 
     @staticmethod
     @lru_cache(4)
@@ -83,8 +93,7 @@ class MoveContent:
 
         The result is cached, because several steps of a move decode the same log entry.
         """
-        found = Manifest.decode(data)
-        content = MoveContent(found.covered, found.databases, found.deletions, found.version)
+        content = MoveContent.of(Manifest.decode(data))
         check_digests(content)
         return content
 
@@ -107,7 +116,7 @@ def move_content_of(manifest: Manifest, databases: Iterable[str]) -> MoveContent
         for database in found
         if concerns(deletion, database.path)
     )
-    return MoveContent(manifest.covered, found, deletions)
+    return MoveContent(manifest.covered, found, deletions, format=manifest.format)
 
 
 def of_buckets(content: MoveContent, buckets: Mapping[str, Buckets | None]) -> MoveContent:

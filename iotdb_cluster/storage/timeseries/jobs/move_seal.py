@@ -17,7 +17,7 @@ from itertools import groupby, islice
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
-from iotdb_cluster.storage.timeseries.parquet.manifest import OLDEST_FIRST, DataFile, Manifest
+from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_VERSION, OLDEST_FIRST, DataFile, Manifest
 
 _DIGEST_BYTES = 32
 _RUN = struct.Struct(">I?q")
@@ -46,7 +46,8 @@ def encode_seal(content: MoveContent, record: bytes) -> bytes:
         replace(database, files=tuple(file for file in database.files if (file.database, file.digest) in new))
         for database in content.databases
     )
-    return Manifest(content.covered, hashlib.sha256(record).digest() + runs, databases, content.deletions).encode()
+    context = hashlib.sha256(record).digest() + runs
+    return replace(content.as_manifest(), context=context, databases=databases, version=MANIFEST_VERSION).encode()
 
 
 @lru_cache(4)
@@ -63,7 +64,7 @@ def decode_seal(seal: bytes, record: bytes) -> MoveContent:
             raise MalformedInput(f"a seal keeps a file of {file.database}, but not that database")
         files[file.database].append(file)
     databases = [replace(each, files=tuple(sorted(files[each.path], key=OLDEST_FIRST))) for each in changes.databases]
-    return MoveContent(changes.covered, tuple(databases), changes.deletions)
+    return MoveContent(changes.covered, tuple(databases), changes.deletions, format=changes.format)
 
 
 def _kept_files(context: bytes, record: bytes) -> Iterator[DataFile]:

@@ -2,20 +2,23 @@
 
 from collections.abc import Container, Iterable, Sequence
 from dataclasses import dataclass, replace
+from functools import lru_cache
 
 import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import DeviceRows
 from iotdb_cluster.storage.columns.frames import Column, Mask
+from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.sparse import SparseColumns
+from iotdb_cluster.storage.columns.time_lists import are_listed, gaps_of
 from iotdb_cluster.storage.columns.values import TIME, Times
 from iotdb_cluster.storage.timeseries.memory.affected_devices import Target, affected_devices, fixed_nodes
 from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, split_series
 from iotdb_cluster.types.patterns import Pattern
-from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
-from iotdb_cluster.types.span_lists import SpanList
-from iotdb_cluster.types.spans import Span, spans_without
+from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.span_lists import EVERY_TIME, SpanList
+from iotdb_cluster.types.spans import Span
 from iotdb_cluster.types.ttl_rules import rule_for
 
 NOTHING_DELETED = LEAST_TIME - 1
@@ -47,25 +50,21 @@ class Deletion:
     Only a deletion whose path ends in `DEVICES_BELOW` has exceptions.
     """
     listed: SpanList | None = None
-    """If this is set, only the points in these time ranges are deleted. All of them lie from `since` to `until`."""
+    """If this is set, only the points in these time ranges are deleted. All of them lie from `since` to `until`.
 
-    def spans(self, first: int = LEAST_TIME, last: int = GREATEST_TIME) -> Iterable[Span]:
-        """Return the deleted time ranges in ascending order. Those outside of `first` to `last` may be left out."""
-        return ((self.since, self.until),) if self.listed is None else self.listed.within(first, last)
+    The series of a device that lose the same rows have consecutive deletions, which share one list.
+    """
 
-    def bounds(self) -> tuple[Times, Times]:
-        """Return the first times and the last times of the deleted time ranges."""
-        if self.listed is None:
-            return np.array([self.since], TIME), np.array([self.until], TIME)
-        bounds = np.frombuffer(self.listed.packed, np.int64)
-        return bounds[::2], bounds[1::2]
+    @property
+    def spans(self) -> SpanList:
+        """The deleted time ranges. Call this only for a deletion that `hides_in` some file or block."""
+        return SpanList.of([(self.since, self.until)]) if self.listed is None else self.listed
 
     def has_times(self, times: Times) -> Mask:
         """Return a mask of the timestamps that lie in the deleted time ranges."""
         if self.listed is None:
             return (times >= self.since) & (times <= self.until)
-        firsts, lasts = self.bounds()
-        return firsts.searchsorted(times, "right") > lasts.searchsorted(times, "left")
+        return are_listed(times, self.listed)
 
     @property
     def target(self) -> Target:
@@ -113,6 +112,7 @@ class DeletionList:
 
         So a series finds its deletions by the prefixes of its own path.
         """
+        self._count = 0
         self.last = 0
         for deletion in deletions:
             self.add(deletion)
@@ -125,11 +125,13 @@ class DeletionList:
         self.last = max(self.last, deletion.number)
         pattern = pattern or Pattern.parse(deletion.path)
         near = self._by_prefix.setdefault(fixed_nodes(pattern), [])
+        self._count -= len(near)
         near[:] = [(own, each) for own, each in near if each.path != deletion.path or not deletion.covers(each)]
         near.append((pattern, deletion))
+        self._count += len(near)
 
     def __len__(self) -> int:
-        return sum(map(len, self._by_prefix.values()))
+        return self._count
 
     def for_series(self, path: str) -> tuple[Deletion, ...]:
         nodes, device = nodes_of(path), split_series(path)[0]
@@ -142,17 +144,22 @@ class DeletionList:
         return tuple(sorted(found, key=lambda deletion: deletion.number))
 
 
-def spans_left(
-    deletions: Sequence[Deletion], clean: int | None, first: int = LEAST_TIME, last: int = GREATEST_TIME
-) -> list[Span]:
-    """Return the time ranges from `first` to `last` that the deletions leave in a file or block.
+def kept_times(deletions: Sequence[Deletion], clean: int, first: int, last: int) -> SpanList:
+    """Return the time ranges that the deletions leave in a file or block. They are right only from `first` to `last`.
 
-    `clean` is the number of the last deletion that was already applied to the file or block, or None if all were.
+    `clean` is the number of the last deletion that was already applied to the file or block. Series with the same
+    deleted times share the result.
     """
-    gone = (
-        () if clean is None else (span for each in deletions if each.number > clean for span in each.spans(first, last))
-    )
-    return spans_without(gone, first, last)
+    gone = [each.spans for each in deletions if each.hides_in(clean, first, last)]
+    return _gaps_of(*gone) if gone else EVERY_TIME
+
+
+def leaves_times(deletions: Sequence[Deletion], clean: int, first: int, last: int) -> bool:
+    """Tell whether the deletions after the number `clean` leave any time from `first` to `last`."""
+    return kept_times(deletions, clean, first, last).meets(first, last)
+
+
+_gaps_of = lru_cache(16)(gaps_of)
 
 
 def times_within(times: Times, spans: Sequence[Span]) -> Mask | None:
@@ -183,20 +190,31 @@ def without_deleted(rows: DeviceRows, clean: int, deletions: Iterable[Deletion])
     gone: list[tuple[str | None, int, Mask]] = []
     first, last = int(rows.times.min()), int(rows.times.max())
     names = {WILDCARD, *(name for name, _ in rows.columns)}
+    masks: dict[tuple[SpanList, bytes], tuple[int, Mask] | None] = {}
     for deletion in later:
         if not deletion.hides_in(clean, first, last):
             continue
         for affected, measurement in affected_devices(rows.devices, deletion.target):
             if measurement not in names:
                 continue
-            begin, end = int(affected[0]), int(affected[-1]) + 1
-            low, high = rows.bounds(begin)[0], rows.bounds(end - 1)[1]
-            is_gone = deletion.has_times(rows.times[low:high])
-            if len(affected) < end - begin:
-                is_gone &= np.isin(np.arange(begin, end), affected).repeat(rows.counts[begin:end])
-            if is_gone.any():
-                gone.append((None if measurement == WILDCARD else measurement, low, is_gone))
+            if (key := (deletion.spans, affected.tobytes())) not in masks:
+                masks[key] = _deleted_rows(rows, affected, deletion)
+            if (mask := masks[key]) is not None:
+                gone.append((None if measurement == WILDCARD else measurement, *mask))
     return without_cells(rows, gone).with_values() if gone else rows
+
+
+def _deleted_rows(rows: DeviceRows, devices: Positions, deletion: Deletion) -> tuple[int, Mask] | None:
+    """Find the rows of some devices at the times of a deletion, or return None if there are none.
+
+    The result is a first row, and a mask over the rows from there on.
+    """
+    begin, end = int(devices[0]), int(devices[-1]) + 1
+    low, high = rows.bounds(begin)[0], rows.bounds(end - 1)[1]
+    is_gone = deletion.has_times(rows.times[low:high])
+    if len(devices) < end - begin:
+        is_gone &= np.isin(np.arange(begin, end), devices).repeat(rows.counts[begin:end])
+    return (low, is_gone) if is_gone.any() else None
 
 
 def without_cells(rows: DeviceRows, gone: Sequence[tuple[str | None, int, Mask]]) -> DeviceRows:

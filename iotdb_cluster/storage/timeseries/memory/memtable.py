@@ -24,6 +24,7 @@ from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, Nu
 from iotdb_cluster.storage.columns.frames import Column, Mask, Points, selection_of_latest
 from iotdb_cluster.storage.columns.row_sizes import copied, has_texts
 from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns, cells_of, is_sparse
+from iotdb_cluster.storage.columns.time_lists import are_listed
 from iotdb_cluster.storage.columns.values import (
     CONVERTERS,
     NATIVE,
@@ -35,7 +36,7 @@ from iotdb_cluster.storage.columns.values import (
     native,
     python_value,
 )
-from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, spans_left, times_within
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, kept_times
 from iotdb_cluster.storage.timeseries.memory.name_list import NameList
 from iotdb_cluster.types.helpers.name_caches import cache_of_names
 from iotdb_cluster.types.schema import DataType
@@ -246,7 +247,9 @@ class SeriesMemory:
         return merged.between(first, last)
 
     def _undeleted(self, times: Times, clean: int) -> Mask | None:
-        return times_within(times, spans_left(self.deletions, clean, int(times.min()), int(times.max())))
+        first, last = int(times.min()), int(times.max())
+        kept = kept_times(self.deletions, clean, first, last)
+        return None if kept.covers(first, last) else are_listed(times, kept)
 
     def _waiting(self, rows: Sequence[Row]) -> Points:
         """Return this series' points among single rows that are not in a block yet."""

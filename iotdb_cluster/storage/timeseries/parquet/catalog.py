@@ -34,6 +34,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import (
     MANIFEST_VERSION,
     DataFile,
     Manifest,
+    body_offset,
     decoding_json,
     file_from_json,
     file_json,
@@ -142,7 +143,7 @@ def save_catalog(disk: Disk, directory: str, catalog: Catalog) -> Catalog:
                 page_files[page] = _write_page(disk, directory, f"{PAGE_PREFIX}{next_file:010d}", page)
                 next_file += 1
     saved = Catalog(replace(root, next_file=next_file), catalog.file_sets, page_files)
-    disk.write_durably(f"{directory}/{MANIFEST_FILE}", framed(CATALOG_VERSION, "".join(_root_text(saved))))
+    disk.write_durably(f"{directory}/{MANIFEST_FILE}", framed(CATALOG_VERSION, _root_text(saved)))
     return saved
 
 
@@ -313,7 +314,7 @@ def _decode_root(data: bytes) -> tuple[Manifest, Any]:
     A plain manifest lists its files itself, and has None in place of the pages.
     """
     version, body = unframed(data)
-    with decoding_json(len(data) - len(body)):
+    with decoding_json(body_offset(data)):
         found = json.loads(body)
         if version != CATALOG_VERSION:
             return manifest_from_json(found, version), None

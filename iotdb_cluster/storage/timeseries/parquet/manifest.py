@@ -8,10 +8,12 @@ Version 3 is the root of a catalog, which only a store's own directory has (`cat
 
 import base64
 import json
+import re
 import zlib
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from functools import cache
 from itertools import product
 from operator import attrgetter
 from typing import Any
@@ -30,7 +32,7 @@ from iotdb_cluster.storage.timeseries.watches import Watch, WatchedSeries, Watch
 from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.format_1 import old_split, respelled
-from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT
+from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, Feature, supports
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId
 from iotdb_cluster.types.incarnations import OLD_INCARNATION, Incarnation
 from iotdb_cluster.types.lost_files import FileLoss
@@ -50,6 +52,12 @@ CATALOG_VERSION = 3
 CHECK_BLOCK_BYTES = 1 << 20
 """A file has a checksum for each block of this size, so that damage can be located."""
 _HEAD_MAX_BYTES = 256
+_SAME_LIST = "same"
+"""What a deletion has in place of its time ranges if the deletion with a list before it has the same ones."""
+_LISTED_DELETION = re.compile(
+    rb'(\[\d+, "root(?:[^"\\]|\\.)*+", -?\d+, -?\d+, (?:null|\[[\d, ]*+\]), \[\], )(\[[^\]]*+\])'
+)
+"""Matches the JSON of a deletion up to its list of time ranges, and that list. It cannot begin inside a string."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,7 +217,7 @@ class Manifest:
 
     def encode(self) -> bytes:
         """Encode the manifest. Equal manifests give equal bytes."""
-        return framed(self.version, "".join(self.json_pieces()))
+        return framed(self.version, self.json_pieces())
 
     @classmethod
     def decode(cls, data: bytes) -> Manifest:
@@ -217,18 +225,19 @@ class Manifest:
         version, body = unframed(data)
         if version == CATALOG_VERSION:
             raise MalformedInput("offset 0: the root of a catalog, which lacks its files")
-        with decoding_json(len(data) - len(body)):
+        with decoding_json(body_offset(data)):
             return manifest_from_json(json.loads(body), version)
 
     def json_pieces(self) -> Iterator[str]:
         """Yield the JSON in pieces, one for each database, so that no piece blocks other threads for long."""
-        fixed: dict[str, Any] = {
+        head = {
             "covered": [self.covered.term, self.covered.index],
             "context": base64.b64encode(self.context).decode("ascii"),
             "next": [self.next_file, self.next_version, self.next_deletion, self.next_created],
-            "deletions": [deletion_json(deletion) for deletion in self.deletions],
-            "ended_moves": list(self.ended_moves),
         }
+        yield json.dumps(head)[:-1] + ', "deletions": ['
+        yield from _deletion_pieces(self.deletions, shares_lists=supports(self.format, Feature.SHARED_TIME_LISTS))
+        fixed: dict[str, Any] = {"ended_moves": list(self.ended_moves)}
         if self.recent_deletions:
             fixed["recent_deletions"] = [deletion_json(deletion) for deletion in self.recent_deletions]
         if self.epochs:
@@ -240,33 +249,38 @@ class Manifest:
             fixed["schema"] = [mark.name, mark.size, mark.crc32, mark.compact_bytes]
         if self.format != FORMAT_2:
             fixed["format"] = self.format
-        yield json.dumps(fixed)[:-1] + ', "storage_groups": ['
+        yield "], " + json.dumps(fixed)[1:-1] + ', "storage_groups": ['
         for number, database in enumerate(self.databases):
             yield (",\n" if number else "\n") + json.dumps(_database_json(database, self.version))
         yield "]}\n"
 
 
-def framed(version: int, text: str) -> bytes:
-    """Return the bytes of a manifest: a line with the version and the checksum, followed by this JSON."""
-    body = text.encode("ascii")
-    head = {
-        "format": MANIFEST_FORMAT,
-        "version": version,
-        "crc32": zlib.crc32(body),
-        "bytes": len(body),
-    }
-    return json.dumps(head).encode("ascii") + b"\n" + body
+def framed(version: int, pieces: Iterable[str]) -> bytes:
+    """Return the bytes of a manifest: a line with the version and the checksum, followed by these pieces of JSON."""
+    # Before format 14, a long list of time ranges may be repeated thousands of times, so it is copied only once.
+    body = list(map(cache(str.encode), pieces))
+    crc32 = 0
+    for piece in body:
+        crc32 = zlib.crc32(piece, crc32)
+    head = {"format": MANIFEST_FORMAT, "version": version, "crc32": crc32, "bytes": sum(map(len, body))}
+    return b"".join([json.dumps(head).encode("ascii"), b"\n", *body])
+
+
+def body_offset(data: bytes) -> int:
+    """Return where the JSON after the first line of an encoded manifest begins."""
+    return data.index(b"\n") + 1
 
 
 def unframed(data: bytes) -> tuple[int, bytes]:
     """Check the first line of an encoded manifest, and return its version and the JSON that follows.
 
-    Raise `UnknownVersion`, or `MalformedInput` with the offset of the damage.
+    The JSON repeats no list of time ranges, whatever the format of the manifest. Raise `UnknownVersion`, or
+    `MalformedInput` with the offset of the damage.
     """
-    line, newline, body = data[: _HEAD_MAX_BYTES + 1].partition(b"\n")
+    line, newline, _ = data[: _HEAD_MAX_BYTES + 1].partition(b"\n")
     if not newline:
         raise MalformedInput("offset 0: not a manifest")
-    body = data[len(line) + 1 :]
+    body = memoryview(data)[len(line) + 1 :]
     try:
         head = json.loads(line)
         stated = (head["format"], head["version"], head["crc32"], head["bytes"])
@@ -276,12 +290,29 @@ def unframed(data: bytes) -> tuple[int, bytes]:
     if stated[0] != MANIFEST_FORMAT or type(version) is not int or version < 1:
         raise MalformedInput("offset 0: not a manifest")
     if version > CATALOG_VERSION:
-        if _names_known_format(body):
+        if _names_known_format(bytes(body)):
             raise MalformedInput(f"offset 0: its format has no manifests of version {version}")
         raise UnknownVersion(f"a manifest of version {version}")
     if stated[2:] != (zlib.crc32(body), len(body)):
         raise MalformedInput(f"offset {len(line) + 1}: the checksum or length is wrong")
-    return version, body
+    return version, _with_shared_lists(body)
+
+
+def _with_shared_lists(body: memoryview) -> bytes:
+    """Replace each list of time ranges that repeats the one before it by `_SAME_LIST`.
+
+    Format 13 repeats a list for each series. That can take hundreds of megabytes, and many times as much once parsed.
+    """
+    previous = b""
+
+    def shared(match: re.Match[bytes]) -> bytes:
+        nonlocal previous
+        head, steps = match.groups()
+        is_repeated = steps == previous
+        previous = steps
+        return head + (json.dumps(_SAME_LIST).encode() if is_repeated else steps)
+
+    return _LISTED_DELETION.sub(shared, body)
 
 
 @contextmanager
@@ -355,7 +386,7 @@ def manifest_from_json(found: dict[str, Any], version: int) -> Manifest:
         covered=EntryId(whole_number(term), whole_number(index)),
         context=base64.b64decode(found["context"], validate=True),
         databases=databases,
-        deletions=tuple(_deletion(entry, version) for entry in found["deletions"]),
+        deletions=tuple(_deletions(found["deletions"], version)),
         next_file=numbers[0],
         next_version=numbers[1],
         next_deletion=numbers[2],
@@ -365,7 +396,7 @@ def manifest_from_json(found: dict[str, Any], version: int) -> Manifest:
         awaited=EntryId(*map(whole_number, found["awaited"])) if "awaited" in found else None,
         version=version,
         format=whole_number(found.get("format", FORMAT_2)),
-        recent_deletions=tuple(_deletion(entry, version) for entry in found.get("recent_deletions", ())),
+        recent_deletions=tuple(_deletions(found.get("recent_deletions", ()), version)),
         epochs={path: tuple(map(_epoch, entries)) for path, entries in dict(found.get("epochs", ())).items()},
     )
 
@@ -445,11 +476,30 @@ def _schema(entry: list[Any]) -> SchemaMark:
     return SchemaMark(_text(name), whole_number(size), whole_number(crc32), whole_number(compact_bytes))
 
 
+def _deletion_pieces(deletions: Iterable[Deletion], *, shares_lists: bool) -> Iterator[str]:
+    """Yield the JSON of the items of a list of deletions, in pieces."""
+    previous: SpanList | None = None
+    steps = ""
+    for at, deletion in enumerate(deletions):
+        entry = deletion_json(deletion)
+        separator = ", " if at else ""
+        if deletion.listed is None:
+            yield separator + json.dumps(entry)
+            continue
+        if deletion.listed != previous:
+            previous = deletion.listed
+            steps = json.dumps(previous.steps())
+        elif shares_lists:
+            steps = json.dumps(_SAME_LIST)
+        yield from (separator + json.dumps(entry[:-1])[:-1] + ", ", steps, "]")
+
+
 def deletion_json(deletion: Deletion) -> list[Any]:
+    """Return the entry of a deletion in a manifest, but with a digest in place of its list of time ranges."""
     entry: list[Any] = [deletion.number, deletion.path, deletion.until]
     buckets = None if deletion.buckets is None else sorted(deletion.buckets)
     if deletion.listed is not None:
-        return [*entry, deletion.since, buckets, sorted(deletion.exceptions), deletion.listed.steps()]
+        return [*entry, deletion.since, buckets, sorted(deletion.exceptions), deletion.listed.digest.hex()]
     if deletion.exceptions:
         return [*entry, deletion.since, buckets, sorted(deletion.exceptions)]
     if buckets is not None:
@@ -457,10 +507,21 @@ def deletion_json(deletion: Deletion) -> list[Any]:
     return entry if deletion.since == LEAST_TIME else [*entry, deletion.since]
 
 
-def _deletion(entry: list[Any], version: int) -> Deletion:
+def _deletions(entries: Iterable[list[Any]], version: int) -> Iterator[Deletion]:
+    spans: SpanList | None = None
+    for entry in entries:
+        if len(entry) != 7:
+            yield _deletion(entry, version)
+            continue
+        *head, steps = entry
+        if spans is None or steps != _SAME_LIST:
+            spans = SpanList.of_steps(list(map(whole_number, steps)))
+        yield _deletion(head, version, spans)
+
+
+def _deletion(entry: list[Any], version: int, spans: SpanList | None = None) -> Deletion:
     number, path, until, *more = entry
     check_pattern(respelled(_text(path)) if version == 1 else _text(path))
-    spans = SpanList.of_steps(list(map(whole_number, more.pop()))) if len(more) == 4 else None
     exceptions = frozenset(map(_text, more.pop() if len(more) == 3 else ()))
     listed = more.pop() if len(more) == 2 else None
     buckets = None if listed is None else frozenset(map(whole_number, listed))

@@ -183,7 +183,7 @@ class DatabaseReader:
         clean = max(file.clean for file in file_batch.files)
         deleted: set[tuple[str, str]] = set()
         for hits in self.lookup.hits_of_devices(clean, first, last, np.arange(len(self.devices))):
-            whole = hits.where((hits.since <= first) & (hits.until >= last))
+            whole = hits.where(hits.cover(first, last))
             devices = map(self.devices.__getitem__, whole.places.tolist())
             names = map(self.lookup.measurements.__getitem__, whole.measurements.tolist())
             deleted.update(zip(devices, names, strict=True))
@@ -325,7 +325,7 @@ class DatabaseReader:
         removed = []
         for hits in self._relevant_hits(source, parts):
             parts[hits.places, WHOLE] = 0
-            has_all_times = (hits.since <= parts[hits.places, FIRST]) & (hits.until >= parts[hits.places, LAST])
+            has_all_times = hits.cover(parts[hits.places, FIRST], parts[hits.places, LAST])
             removed.append(hits.places[has_all_times & (hits.measurements == ALL_MEASUREMENTS)])
         return np.delete(parts, np.concatenate(removed), axis=0) if removed else parts
 
@@ -492,8 +492,8 @@ class DatabaseReader:
         times = chunk.source.times(chunk.number)
         of_all = deleted.get(WILDCARD)
         for key in keys:
-            if key[0] not in deleted and not repeated:
-                yield of_all
+            if not repeated and (of_all is None or key[0] not in deleted):
+                yield deleted.get(key[0], of_all)
                 continue
             is_hidden = np.zeros(len(times), np.bool_) if of_all is None else of_all.copy()
             if key[0] in deleted:
@@ -524,17 +524,19 @@ class DatabaseReader:
         """Return, for each measurement in `names`, a mask of its deleted rows in a row group or memory block.
 
         The mask under `WILDCARD` has the rows in which all measurements are deleted. Only the row ranges `parts` are
-        examined, and measurements without deleted rows are left out.
+        examined, and measurements without deleted rows are left out. Measurements may share a mask.
         """
         deleted: dict[str, Mask] = {}
+        masks: dict[bytes, Mask | None] = {}
         for hits in self.lookup.hits(source, parts):
-            begins, ends = parts[hits.places, BEGIN], parts[hits.places, END]
-            begins = searched(times, begins, ends, hits.since, "left")
-            ends = searched(times, begins, ends, hits.until, "right")
             for number, own in equal_numbers(hits.measurements):
                 name = self.lookup.measurements[number]
-                if (name == WILDCARD or name in names) and (begins[own] < ends[own]).any():
-                    is_deleted = _rows_within(begins[own], ends[own], len(times))
+                if name != WILDCARD and name not in names:
+                    continue
+                of_name = hits.where(own)
+                if (key := of_name.times_key) not in masks:
+                    masks[key] = _rows_hit(self.lookup.single_ranges(of_name), parts, times)
+                if (is_deleted := masks[key]) is not None:
                     deleted[name] = deleted[name] | is_deleted if name in deleted else is_deleted
         return deleted
 
@@ -586,9 +588,7 @@ class DatabaseReader:
         # Deletions have touched these parts. The key names them by their effect, so others do not change it.
         digest = blake2b(numbers.tobytes(), digest_size=16)
         for hits in self.lookup.hits(source, parts):
-            names = list(map(self.lookup.measurements.__getitem__, hits.measurements.tolist()))
-            digest.update(np.array([hits.places, hits.since, hits.until]).tobytes())
-            digest.update(repr(names).encode())
+            digest.update(self.lookup.effect_of(hits))
         return source.key_of(chunk.number), len(parts), digest.digest()
 
     def fits_cache(self, parts: Positions, columns: int) -> bool:
@@ -633,6 +633,14 @@ def _are_in_order(sources: Sequence[Source]) -> bool:
         return False
     spans = sorted([(each.min_time, each.max_time) for each in sources])
     return all(earlier[1] < later[0] for earlier, later in pairwise(spans))
+
+
+def _rows_hit(hits: Hits, parts: Positions, times: Times) -> Mask | None:
+    """Return a mask of the rows of a chunk that lie in the time range of a pair of `hits`, or None if no row does."""
+    begins, ends = parts[hits.places, BEGIN], parts[hits.places, END]
+    begins = searched(times, begins, ends, hits.since, "left")
+    ends = searched(times, begins, ends, hits.until, "right")
+    return _rows_within(begins, ends, len(times)) if (begins < ends).any() else None
 
 
 def _rows_within(begins: Positions, ends: Positions, count: int) -> Mask:

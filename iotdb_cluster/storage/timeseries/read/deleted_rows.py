@@ -2,20 +2,23 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import lru_cache
 from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.storage.columns.frames import ranges
+from iotdb_cluster.storage.columns.time_lists import bounds_of
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.storage.timeseries.memory.affected_devices import affected_devices
-from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, concerns, spans_left
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, concerns, leaves_times
 from iotdb_cluster.storage.timeseries.parquet.file_facts import NO_DELETED_ROWS, DeletedRows, facts_of
 from iotdb_cluster.storage.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.types.paths import WILDCARD, is_prefix
 from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.span_lists import SpanList
 
 
 class DatabaseDeletions(NamedTuple):
@@ -49,7 +52,7 @@ def hiding_in(file: DataFile, deletions: Sequence[Deletion]) -> list[Deletion]:
 def is_deleted_whole(file: DataFile, deletions: Sequence[Deletion]) -> bool:
     """True if the times and buckets of a file prove that none of its points is left."""
     of_all = [each for each in deletions if _has_all_devices(each, file)]
-    return not spans_left(of_all, file.clean, file.min_time, file.max_time)
+    return not leaves_times(of_all, file.clean, file.min_time, file.max_time)
 
 
 def uncounted(file: DataFile) -> DataFile:
@@ -134,12 +137,19 @@ def _deleted_shares(deletion: Deletion, firsts: Times, lasts: Times) -> NDArray[
     if deletion.listed is None:
         deleted = np.maximum(np.minimum(last, deletion.until) - np.maximum(first, deletion.since) + 1, 0)
     else:
-        since, until = deletion.bounds()
-        totals = np.append(0, (until.astype(float) - since + 1).cumsum())
+        since, until = bounds_of(deletion.listed)
+        totals = _total_lengths(deletion.listed)
         low, high = until.searchsorted(firsts, "left"), since.searchsorted(lasts, "right")
         deleted = np.minimum(np.maximum(totals[high] - totals[low], high - low), last - first + 1)
     shares: NDArray[np.float64] = deleted / (last - first + 1)
     return shares
+
+
+@lru_cache(1)
+def _total_lengths(spans: SpanList) -> NDArray[np.float64]:
+    """Return the total length of the first 0, 1, 2 and more ranges of a list."""
+    firsts, lasts = bounds_of(spans)
+    return np.append(0, (lasts.astype(float) - firsts + 1).cumsum())
 
 
 def _shares_of_column(index: FileIndex, fills: Times, measurement: str) -> NDArray[np.float64]:

@@ -2,6 +2,7 @@
 
 Deletions with the same devices share a *device set*. One table lists the sets of each device, and another one the
 deletions of each set. So the size is a sum, not a product: few patterns match a device, however often they are deleted.
+Likewise, a list of time ranges is stored once, however many series share it.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -13,14 +14,20 @@ import numpy as np
 
 from iotdb_cluster.storage.columns.frames import Mask, ranges
 from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.time_lists import bounds_of
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.storage.timeseries.memory.affected_devices import Target, affected_devices
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
-from iotdb_cluster.storage.timeseries.read.chunks import DEVICE, FIRST, LAST, NO_PARTS, Source
+from iotdb_cluster.storage.timeseries.read.chunks import DEVICE, FIRST, LAST, NO_PARTS, Source, searched
 from iotdb_cluster.types.paths import WILDCARD
+from iotdb_cluster.types.span_lists import EVERY_TIME, SpanList
+from iotdb_cluster.types.spans import Span
 
 ALL_MEASUREMENTS = 0
 """The position of `WILDCARD` in `DeletionLookup.measurements`."""
+
+_NO_LIST = 0
+"""The number of the list that has all times, and so stands for a deletion of everything from `since` to `until`."""
 
 PAIRS_AT_ONCE = 1 << 18
 """The approximate number of pairs of a part and a deletion that are compared in one step, to limit the memory."""
@@ -36,9 +43,60 @@ class Hits(NamedTuple):
     measurements: Positions
     """The position of the deleted measurement in `DeletionLookup.measurements`."""
     numbers: Positions
+    lists: Positions
+    """The number of the list that says which of the times from `since` to `until` are deleted."""
 
-    def where(self, is_kept: Mask) -> Hits:
-        return Hits(*(column[is_kept] for column in self))
+    def where(self, kept: Mask | Positions) -> Hits:
+        return Hits(*(column[kept] for column in self))
+
+    def cover(self, first: int | Times, last: int | Times) -> Mask:
+        """Return a mask of the pairs whose deletion has all times from `first` to `last`."""
+        return (self.since <= first) & (self.until >= last) & (self.lists == _NO_LIST)
+
+    @property
+    def times_key(self) -> bytes:
+        """Bytes that are equal for `Hits` of one lookup that delete the same times from the same parts."""
+        return np.array([self.places, self.since, self.until, self.lists]).tobytes()
+
+
+class _TimeLists:
+    """Numbered lists of time ranges, laid end to end so that one step searches many of them."""
+
+    def __init__(self, lists: Sequence[SpanList]) -> None:
+        self._lists = lists
+        self._firsts, self._lasts = map(np.copy, bounds_of(SpanList(b"".join([each.packed for each in lists]))))
+        self._starts = np.append(0, np.cumsum(list(map(len, lists))))
+
+    def digests(self, numbers: Positions) -> bytes:
+        return b"".join([self._lists[number].digest for number in numbers.tolist()]) if numbers.any() else b""
+
+    def narrowed(self, hits: Hits, first: Times, last: Times) -> Hits:
+        """Narrow each pair to the listed ranges that overlap its times from `first` to `last`.
+
+        A pair is dropped if there is no such range, and needs its list no longer if there is only one.
+        """
+        low, high = self._places(hits.lists, first, last)
+        is_met = low < high
+        hits, low, high = hits.where(is_met), low[is_met], high[is_met]
+        return hits._replace(
+            since=np.maximum(hits.since, self._firsts[low]),
+            until=np.minimum(hits.until, self._lasts[high - 1]),
+            lists=np.where(high - low == 1, _NO_LIST, hits.lists),
+        )
+
+    def expanded(self, hits: Hits) -> Hits:
+        low, high = self._places(hits.lists, hits.since, hits.until)
+        hits, own = hits.where(np.arange(len(low)).repeat(high - low)), ranges(low, high - low)
+        return hits._replace(
+            since=np.maximum(hits.since, self._firsts[own]),
+            until=np.minimum(hits.until, self._lasts[own]),
+            lists=np.full(len(own), _NO_LIST),
+        )
+
+    def _places(self, numbers: Positions, first: Times, last: Times) -> tuple[Positions, Positions]:
+        """Return where the ranges of each list that overlap its times from `first` to `last` begin and end."""
+        begins, ends = self._starts[numbers], self._starts[numbers + 1]
+        return searched(self._lasts, begins, ends, first, "left"), searched(self._firsts, begins, ends, last, "right")
 
 
 class DeletionLookup:
@@ -48,23 +106,21 @@ class DeletionLookup:
         places = {WILDCARD: ALL_MEASUREMENTS}
         numbers_of_sets: dict[bytes, int] = {}
         """The number of each device set, keyed by the positions of its devices."""
-        rows: list[tuple[int, int, int, int, int]] = []
-        listed: list[Positions] = []
+        numbers_of_lists = {EVERY_TIME: _NO_LIST}
+        rows: list[tuple[int, int, int, int, int, int]] = []
         for target, alike in _by_target(deletions).items():
             for affected, measurement in affected_devices(devices, target):
                 place = places.setdefault(measurement, len(places))
                 device_set = numbers_of_sets.setdefault(affected.tobytes(), len(numbers_of_sets))
                 for each in alike:
-                    if each.listed is None:
-                        rows.append((device_set, each.number, each.since, each.until, place))
-                    else:
-                        listed.append(np.stack(np.broadcast_arrays(device_set, each.number, *each.bounds(), place), 1))
+                    listed = numbers_of_lists.setdefault(each.listed or EVERY_TIME, len(numbers_of_lists))
+                    rows.append((device_set, each.number, each.since, each.until, place, listed))
         self.measurements = tuple(places)
-        table = np.concatenate([np.array(rows, np.int64).reshape(-1, 5), *listed])
-        table = table[np.lexsort(table.T[::-1])]
+        table = np.array(sorted(rows), np.int64).reshape(-1, 6)
         self._last_number = int(table[:, 1].max()) if len(table) else None
-        self._sets, self._numbers, self._since, self._until, self._measurements = table.T.copy()
-        """Parallel arrays with an entry for each deleted time range and each set of its devices, sorted by set."""
+        self._sets, self._numbers, self._since, self._until, self._measurements, self._lists = table.T.copy()
+        """Parallel arrays with an entry for each deletion and each set of its devices, sorted by set."""
+        self._time_lists = _TimeLists(list(numbers_of_lists))
         self._set_count = len(numbers_of_sets)
         members = [np.frombuffer(positions, np.intp) for positions in numbers_of_sets]
         self._sets_of_devices, self._device_bounds = _sets_by_device(members, len(devices))
@@ -112,9 +168,32 @@ class DeletionLookup:
             is_met = (self._since[own] <= parts[places, LAST]) & (self._until[own] >= parts[places, FIRST])
             if is_met.any():
                 own = own[is_met]
-                yield Hits(
-                    places[is_met], self._since[own], self._until[own], self._measurements[own], self._numbers[own]
-                )
+                columns = self._since, self._until, self._measurements, self._numbers, self._lists
+                hits = Hits(places[is_met], *(column[own] for column in columns))
+                if hits.lists.any():
+                    hits = self._time_lists.narrowed(hits, parts[hits.places, FIRST], parts[hits.places, LAST])
+                if len(hits.places):
+                    yield hits
+
+    def single_ranges(self, hits: Hits) -> Hits:
+        """Return the same deletions with a pair for each deleted time range, so that no pair refers to a list.
+
+        The result may be far longer. So call this once for all measurements whose `Hits` have the same `times_key`.
+        """
+        return self._time_lists.expanded(hits) if hits.lists.any() else hits
+
+    def spans_of(self, hits: Hits) -> set[Span]:
+        """Return the different time ranges that the pairs delete."""
+        keys = zip(hits.since.tolist(), hits.until.tolist(), hits.lists.tolist(), strict=True)
+        different = np.array(list({key: at for at, key in enumerate(keys)}.values()), np.intp)
+        single = self.single_ranges(hits.where(different))
+        return set(zip(single.since.tolist(), single.until.tolist(), strict=True))
+
+    def effect_of(self, hits: Hits) -> bytes:
+        """Return bytes that say which times and measurements the pairs delete, and mean the same in any lookup."""
+        names = list(map(self.measurements.__getitem__, hits.measurements.tolist()))
+        times = np.array([hits.places, hits.since, hits.until]).tobytes()
+        return times + self._time_lists.digests(hits.lists) + repr(names).encode()
 
     def _sets_of(self, devices: Positions) -> tuple[Positions, Positions]:
         """Find the device sets to which each of `devices` belongs. A device set is the devices that a deletion affects.

@@ -17,12 +17,13 @@ from iotdb_cluster.storage.columns.filters import may_match
 from iotdb_cluster.storage.columns.frames import Column, Points, merged_points
 from iotdb_cluster.storage.columns.runs import Runs, RunStatistics
 from iotdb_cluster.storage.columns.sparse import SparseColumn
+from iotdb_cluster.storage.columns.time_lists import are_listed
 from iotdb_cluster.storage.columns.values import Times, Value, Values, blank, python_value
-from iotdb_cluster.storage.timeseries.memory.deletions import times_within
 from iotdb_cluster.storage.timeseries.parquet.format import DevicePart
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.span_lists import SpanList
 from iotdb_cluster.types.spans import Span
 
 POINT_BYTES = 16
@@ -137,7 +138,7 @@ class Segment:
     last: int
     age: int
     source: Points | WholePart
-    kept: Sequence[Span] | None = None
+    kept: SpanList | None = None
     """The time ranges that are left, if deletions have cut holes into the segment of a row group."""
 
     @property
@@ -166,7 +167,8 @@ class Segment:
             # Other devices of the row group, or the next range of time, may follow.
             times, column = source.rows_between(self.first, self.last, keep=True)
             points = column.present(times)
-        if self.kept is not None and (is_kept := times_within(points.times, self.kept)) is not None:
+        if self.kept is not None:
+            is_kept = are_listed(points.times, self.kept)
             return Points(points.times[is_kept], points.values[is_kept]), rest
         # A slice would keep the whole column.
         return Points(points.times.copy(), points.values.copy()), rest

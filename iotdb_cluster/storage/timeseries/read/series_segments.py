@@ -12,7 +12,7 @@ from operator import itemgetter
 from iotdb_cluster.storage.columns.frames import Points
 from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.columns.values import Value
-from iotdb_cluster.storage.timeseries.memory.deletions import spans_left
+from iotdb_cluster.storage.timeseries.memory.deletions import kept_times
 from iotdb_cluster.storage.timeseries.parquet.format import DevicePart, FileIndex, Fill
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader
@@ -145,23 +145,17 @@ def file_segments(view: SeriesView, access: FileAccess, file: DataFile, span: Sp
 
     The segments leave out the deleted time ranges.
     """
-    spans = _spans_left_in(view, file, *span)
-    if not spans:
+    first, last = max(span[0], file.min_time), min(span[1], file.max_time)
+    kept = kept_times(view.deletions, file.clean, first, last)
+    if (extent := kept.extent(first, last)) is None:
         return
     index = access.index_of(file).for_device(view.device)
     if _has_series(view, index):
         reader = _reader_of(view, access, file, index)
-        for part in _parts_with_values(view, index, _parts_between(view, index, spans[0][0], spans[-1][1])):
-            low = bisect_left(spans, part.min_time, key=itemgetter(1))
-            if kept := spans[low : bisect_right(spans, part.max_time, key=itemgetter(0))]:
-                first, last = max(part.min_time, kept[0][0]), min(part.max_time, kept[-1][1])
+        for part in _parts_with_values(view, index, _parts_between(view, index, *extent)):
+            if (times := kept.extent(max(first, part.min_time), min(last, part.max_time))) is not None:
                 whole = WholePart(reader, part, view.measurement)
-                yield Segment(first, last, age, whole, kept if len(kept) > 1 else None)
-
-
-def _spans_left_in(view: SeriesView, file: DataFile, first: int, last: int) -> list[Span]:
-    """Return the undeleted time ranges of a series that lie both within a file's times and from `first` to `last`."""
-    return spans_left(view.deletions, file.clean, max(first, file.min_time), min(last, file.max_time))
+                yield Segment(*times, age, whole, None if kept.covers(*times) else kept)
 
 
 def last_in(view: SeriesView, access: FileAccess, first: int, last: int) -> Point | None:
@@ -194,20 +188,25 @@ def _last_of_batch(view: SeriesView, access: FileAccess, batch: FileBatch) -> Po
 
 
 def _last_of_file(view: SeriesView, access: FileAccess, file: DataFile, first: int, last: int) -> Point | None:
-    spans = _spans_left_in(view, file, first, last)
-    if not spans:
+    first, last = max(first, file.min_time), min(last, file.max_time)
+    kept = kept_times(view.deletions, file.clean, first, last)
+    if (extent := kept.extent(first, last)) is None:
         return None
     index = access.index_of(file).for_device(view.device)
     if not _has_series(view, index):
         return None
     reader = _reader_of(view, access, file, index)
-    for low, high in reversed(spans):
-        # A client that asks for one time usually asks for the next one, too. No statistics have the last string.
-        keep = low == high or view.data_type is DataType.TEXT
-        for part in _parts_with_values(view, index, reversed(_parts_between(view, index, low, high))):
-            point = WholePart(reader, part, view.measurement).last_between(low, high, keep=keep)
-            if point is not None:
+    # A client that asks for one time usually asks for the next one, too. No statistics have the last string.
+    keep = first == last or view.data_type is DataType.TEXT
+    for part in _parts_with_values(view, index, reversed(_parts_between(view, index, *extent))):
+        whole = WholePart(reader, part, view.measurement)
+        while times := kept.extent(max(first, part.min_time), min(last, part.max_time)):
+            if (point := whole.last_between(*times, keep=keep)) is None:
+                break
+            if kept.covers(point[0], point[0]):
                 return point
+            last = point[0] - 1
+            keep = True
     return None
 
 

@@ -8,12 +8,13 @@ from iotdb_cluster.server.requests.statements.deletes import DeleteStatements
 from iotdb_cluster.server.requests.statements.unused_tag_keys import drop_unused_tag_keys
 from iotdb_cluster.storage.timeseries.history import joining
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
-from iotdb_cluster.storage.timeseries.memory.deletions import DeletionList, spans_left
+from iotdb_cluster.storage.timeseries.memory.deletions import DeletionList, leaves_times
 from iotdb_cluster.storage.timeseries.parquet.file_layout import Share
 from iotdb_cluster.storage.timeseries.store_schema import StoreSchema
 from iotdb_cluster.storage.timeseries.summaries import coverage
 from iotdb_cluster.storage.timeseries.summaries.format import SourceFile, SummaryIndex
 from iotdb_cluster.types.paths import series_path
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from tests.sim.bugs.group.bugs import Bug
 from tests.sim.stories.model import database_of
 
@@ -55,7 +56,7 @@ def merge_infers_deleted_series_from_deletions(original):
         deletions = DeletionList(self._root.deletions)
 
         def is_left(file, device, name):
-            return bool(spans_left(deletions.for_series(series_path(device, name)), file.clean))
+            return leaves_times(deletions.for_series(series_path(device, name)), file.clean, LEAST_TIME, GREATEST_TIME)
 
         return [
             Share(frozenset(key for key in share.columns if is_left(file, device, key[0])), (device,), share.rows)

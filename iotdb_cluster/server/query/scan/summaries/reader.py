@@ -272,13 +272,13 @@ class _Deletions:
         spans: set[Span] = set()
         for hits in self._hits:
             devices = self._places[hits.places]
-            is_whole = (hits.since <= self._times[0]) & (hits.until >= self._times[1])
-            is_whole &= hits.numbers > self._last_clean
+            is_whole = hits.cover(*self._times) & (hits.numbers > self._last_clean)
+            is_wanted = np.zeros(len(devices), np.bool_)
             for number, own in equal_numbers(hits.measurements):
                 is_named = np.ones(len(series.table), np.bool_)
                 if number != ALL_MEASUREMENTS:
                     is_named = series.named(self._reader.lookup.measurements[number])
                 is_deleted |= is_named & np.isin(series.devices, devices[own[is_whole[own]]])
-                partly = own[~is_whole[own] & np.isin(devices[own], series.devices[is_named])]
-                spans.update(zip(hits.since[partly].tolist(), hits.until[partly].tolist(), strict=True))
+                is_wanted[own] = np.isin(devices[own], series.devices[is_named])
+            spans |= self._reader.lookup.spans_of(hits.where(is_wanted & ~is_whole))
         return is_deleted, sorted(spans)
