@@ -16,12 +16,13 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import EVERY_DEVICE, ContinuousQuery
+from iotdb_cluster.server.requests.continuous.pending_deletes import DeletedWindows, PendingDeletes
 from iotdb_cluster.server.requests.into.targets import Copy
 from iotdb_cluster.sql.continuous import CreateContinuousQuery
 from iotdb_cluster.storage.columns.comparison import compare_series
 from iotdb_cluster.storage.columns.frames import Mask, Points
 from iotdb_cluster.storage.columns.values import TIME, Times
-from iotdb_cluster.types.spans import MarkedSpan, SpanKind, within
+from iotdb_cluster.types.spans import MarkedSpan
 
 NO_TIMES: Times = np.empty(0, TIME)
 NO_POINTS = Points(NO_TIMES, NO_TIMES)
@@ -108,7 +109,7 @@ class ResultRules:
         self._has_windows = statement.query.grouping is not None
         self._fills = statement.query.fill is not None
         self._end = end
-        self._deletes = [span for span in query.backlog.taken if span.deleted and span.first < end]
+        self._deletes = PendingDeletes(query, self._schedule, end)
         self._late = self._in_windows(span for span in query.upkeep.late.taken if span.first < end)
         self._creation_window = self._schedule.start_of(self._schedule.window_at(query.created))
         self._reopened: dict[str, list[tuple[int, int]]] = {}
@@ -124,25 +125,9 @@ class ResultRules:
         """Return a mask of the windows whose sources got new points since the windows were last computed."""
         return _within(times, self._late)
 
-    def deletes_of(self, copy: Copy) -> list[MarkedSpan]:
-        """Return the pending deletes of a target's sources that begin before the end of the run.
-
-        They are widened to the windows that they affect.
-        """
-        deletes: list[MarkedSpan] = []
-        for span in self._deletes:
-            if span.kind is SpanKind.LISTED_DELETE:
-                deletes += self._listed_deletes(span, copy.reads)
-            elif any(map(span.pattern.matches, copy.reads)):
-                deletes.append(span)
-        return deletes
-
-    def _listed_deletes(self, span: MarkedSpan, sources: Iterable[str]) -> list[MarkedSpan]:
-        """Return the ranges of a listed delete as if the backlog had recorded each of them by itself."""
-        query = self._query
-        first, last = span.first - query.reach.longest_gap, self._end - 1 + query.look_back
-        listed = (each for path in sources for each in span.listed_in(path, first, last))
-        return within([query.affected_by(each, is_source=True) for each in listed], span)
+    def deletes_of(self, copy: Copy) -> DeletedWindows:
+        """Return the windows that the pending deletes of a target's sources affect, up to the end of the run."""
+        return self._deletes.of_series(copy.reads)
 
     def first_cut_window(self, expired: int) -> int:
         """Return the start of the first window that has not expired completely, given the last expired time."""
@@ -174,7 +159,7 @@ class ResultRules:
         if len(new) == len(stored) and is_same.all() and not is_frozen.any():
             return Decision()  # the usual case, because each written result is computed once more
         # A window without points keeps its result, which may be imported or stem from a source that was dropped.
-        may_change = _has(target.with_points, stored.times) | _within(stored.times, self._in_windows(deletes))
+        may_change = _has(target.with_points, stored.times) | deletes.affect(stored.times)
         may_change &= ~is_frozen & (stored.times < self._end) & (stored.times > expiry.not_kept)
         is_written = is_kept & np.where(is_known, ~is_same & _has(stored.times[may_change], new.times), ~is_old)
         removed = stored.times[may_change & ~_has(new.times, stored.times)]
@@ -239,7 +224,7 @@ class ResultRules:
             is_history |= times > target.extent[0]
         return may_revive & (is_history | (times > target.cut))
 
-    def _outdated(self, target: Target, frozen: Times, unchanged: Times, deletes: Sequence[MarkedSpan]) -> Times:
+    def _outdated(self, target: Target, frozen: Times, unchanged: Times, deletes: DeletedWindows) -> Times:
         """Return the times of the frozen results in whose windows points were written or deleted since.
 
         A frozen result cannot be updated, because its window has lost raw points. `unchanged` has the times at which
@@ -250,8 +235,7 @@ class ResultRules:
         is_unexpected = ~is_cut & ~_has(unchanged, frozen) & target.expiry.is_exact
         has_new_points = _has(target.with_points, frozen) & (self.is_late(frozen) | is_unexpected)
         # The spans reach beyond the deleted times by the longest gap.
-        of_kept_points = [span for span in deletes if span.last - self._query.reach.longest_gap > expired]
-        has_deletes = is_cut & _within(frozen, self._in_windows(of_kept_points))
+        has_deletes = is_cut & deletes.ending_after(expired + self._query.reach.longest_gap).affect(frozen)
         return frozen[has_new_points | has_deletes]
 
     def _in_windows(self, spans: Iterable[MarkedSpan]) -> list[tuple[int, int]]:

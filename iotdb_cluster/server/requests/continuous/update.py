@@ -133,7 +133,7 @@ class WindowUpdate:
         decisions = await self._empty_windows.without_untrusted(wanted, targets, sources, self._windows)
         for target in targets:
             self._note(target, decisions[target.copy.path])
-            await self._remove(target, decisions[target.copy.path].removed)
+        await self._remove([(target, decisions[target.copy.path].removed) for target in targets])
         for page in pages:
             await self._write([_only(piece, decisions[piece.copy.path].written) for piece in page], part)
         if self._select.fill is not None and self._select.grouping is not None:
@@ -269,15 +269,19 @@ class WindowUpdate:
 
     # -- writing -----------------------------------------------------------------------------------------------------
 
-    async def _remove(self, target: Target, removed: Times) -> None:
-        """Delete a target's stored results at the `removed` times, with one range for consecutive results."""
-        if not len(removed):
-            return
-        copy, times = target.copy, target.stored.times
-        edges = np.flatnonzero(np.diff(np.isin(times, removed), prepend=False, append=False))
-        spans = SpanList.of(zip(times[edges[::2]].tolist(), times[edges[1::2] - 1].tolist(), strict=True))
-        if (database := self._node.cluster.ready_state().database_of(copy.device)) is not None:
-            await self._delete_times(database, [DeletedTimes(copy.device, (copy.measurement,), spans)])
+    async def _remove(self, removals: Sequence[tuple[Target, Times]]) -> None:
+        """Delete the stored results of each target at some times, with one range for consecutive results."""
+        state = self._node.cluster.ready_state()
+        by_database: dict[str, list[DeletedTimes]] = {}
+        for target, removed in removals:
+            copy, times = target.copy, target.stored.times
+            if len(removed) and (database := state.database_of(copy.device)) is not None:
+                edges = np.flatnonzero(np.diff(np.isin(times, removed), prepend=False, append=False))
+                edges[1::2] -= 1
+                spans = SpanList(times[edges].astype(np.int64).tobytes())
+                by_database.setdefault(database, []).append(DeletedTimes(copy.device, (copy.measurement,), spans))
+        for database, deleted in by_database.items():
+            await self._delete_times(database, deleted)
 
     async def _write(self, pieces: Sequence[TargetValues], part: BoundPart) -> None:
         self.refused.note_attempt(pieces)
@@ -344,18 +348,18 @@ class WindowUpdate:
         """
         affected = [copy for copy in copies if self._rules.deletes_of(copy) and self._expiry.is_read(copy)]
         expiries = await self._expiry.of(affected) if affected else {}
-        ranges: dict[str, list[tuple[int, int]]] = {}
+        ranges: dict[str, tuple[int, int]] = {}
         for copy in affected:
             expiry = expiries[copy.path]
             existed_from = start if self._query.upkeep.reopened else max(start, expiry.of_sources + 1)
-            for span in self._rules.deletes_of(copy):
-                first = self._schedule.start_of(self._schedule.window_at(max(span.first, existed_from)))
-                last = min(span.last, self._end - 1, expiry.of_target)
-                if first <= last and existed_from <= span.last:
-                    ranges.setdefault(copy.path, []).append((first, last))
+            deletes = self._rules.deletes_of(copy).ending_after(existed_from - 1)
+            starts = np.maximum(deletes.starts, self._schedule.start_of(self._schedule.window_at(existed_from)))
+            ends = np.minimum(deletes.lasts, max(LEAST_TIME, min(self._end - 1, expiry.of_target)))
+            if (is_expired := starts <= ends).any():
+                ranges[copy.path] = int(starts[is_expired].min()), int(ends[is_expired].max())
         if not ranges:
             return []
-        firsts, lasts = zip(*(one for some in ranges.values() for one in some), strict=True)
+        firsts, lasts = zip(*ranges.values(), strict=True)
         return [Loss(self._query.name, LossCause.PARTLY_EXPIRED, names_of(list(ranges)), min(firsts), max(lasts))]
 
 

@@ -280,11 +280,11 @@ def test_a_run_of_a_dropped_query_deletes_no_result():
     scene.until(lambda: scene.queries.queries[0].first_pending > scene.start)
     remove, held, go_on = WindowUpdate._remove, [], Pending()
 
-    async def held_remove(update, target, removed):
-        if len(removed):
-            held.append(target)
+    async def held_remove(update, removals):
+        if any(len(removed) for _, removed in removals):
+            held.append(removals)
             await go_on
-        await remove(update, target, removed)
+        await remove(update, removals)
 
     with patch.object(WindowUpdate, "_remove", held_remove):
         scene.sql("DELETE FROM root.raw.d.s")
