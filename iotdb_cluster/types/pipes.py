@@ -164,15 +164,6 @@ class PipeSchema:
     tag_keys: tuple[tuple[str, tuple[str, ...]], ...] = ()
 
 
-class Removal(NamedTuple):
-    """A request to delete the points of one series from `first` to `last`, both included."""
-
-    device: str
-    name: str
-    first: int
-    last: int
-
-
 class Sender(NamedTuple):
     """The identity of the sender of a write to a pipe's target.
 

@@ -16,11 +16,11 @@ from iotdb_cluster.client.connections.statuses import check, node_too_old
 from iotdb_cluster.client.internal_session import InternalSession, Route
 from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeStep
-from iotdb_cluster.errors import OutcomeUnknown, RequestError
+from iotdb_cluster.errors import Busy, OutcomeUnknown, RequestError
 from iotdb_cluster.protocol.payloads import pipes as codec
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, read_all
 from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.types.formats import MINIMUM_FORMAT
+from iotdb_cluster.types.formats import MINIMUM_FORMAT, Feature, supports
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.pipes import (
     SCOPES_MAX,
@@ -32,13 +32,13 @@ from iotdb_cluster.types.pipes import (
     PipeRefused,
     PipeSchema,
     RangeDigest,
-    Removal,
     Scope,
     Sender,
     add_digests,
     times_of,
 )
 from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.span_lists import DeletedTimes
 
 TIMEOUT_MS = 30_000
 LONGEST_TIMEOUT_MS = 960_000
@@ -192,8 +192,20 @@ class PipeClient(InternalSession):
         body = self._ask_once(route or self.default_route, "pipeRows", (self._sender(fencing_token), packed)).body
         return read_all(PayloadReader.i64, "expired points", body)
 
-    def remove(self, fencing_token: bytes, removals: Sequence[Removal]) -> None:
-        self._ask("pipeRemovals", self._sender(fencing_token), codec.encode_removals(removals))
+    @property
+    def takes_lists(self) -> bool:
+        """True if the node of the last call reads removals with lists. Delete when the minimum format is 14."""
+        login = self._last_logins.get(self.default_route)
+        return login is not None and supports(login.node_format or 0, Feature.SHARED_TIME_LISTS)
+
+    def remove(self, fencing_token: bytes, removals: Sequence[DeletedTimes]) -> None:
+        encode = codec.encode_removals if self.takes_lists else codec.encode_single_removals
+        try:
+            self._ask("pipeRemovals", self._sender(fencing_token), encode(removals))
+        except RequestError as error:
+            if encode is codec.encode_removals and not self.takes_lists:
+                raise Busy(f"{self.label}: the call went to a node of an earlier release: try again") from error
+            raise
 
     # -- inside --------------------------------------------------------------------------------------------------------
 

@@ -15,6 +15,7 @@ from iotdb_cluster.apps.pipe.agenda import Outcome
 from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.apps.pipe.comparison import Comparison, Difference, DifferenceKind
 from iotdb_cluster.apps.pipe.conflicts import Conflicts
+from iotdb_cluster.apps.pipe.listed_removals import ListedRemovals
 from iotdb_cluster.apps.pipe.outbox import Counts, Outbox
 from iotdb_cluster.apps.pipe.pieces import Pieces, Selection, SpanPiece
 from iotdb_cluster.apps.pipe.schema_differences import series_text
@@ -28,9 +29,10 @@ from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.point_groups import PointGroup, points_where
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, series_path
 from iotdb_cluster.types.patterns import Pattern
-from iotdb_cluster.types.pipes import DIGEST_MAX_POINTS, WHOLE_DEVICE, RangeDigest, Removal, Scope, SeriesKey
+from iotdb_cluster.types.pipes import DIGEST_MAX_POINTS, WHOLE_DEVICE, RangeDigest, Scope, SeriesKey
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.series_ranges import SeriesRanges
+from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
 from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan, SpanKind, joined, subtracted, within
 from iotdb_cluster.types.widening import NARROWER, check_not_widened
 
@@ -112,6 +114,9 @@ class Copier:
         pieces = self._next_pieces(spans)
         outcome = Outcome.of(pieces)
         with self._outbox(outcome) as outbox:
+            if deletes and self._centre.takes_lists:
+                listed = ListedRemovals(self._edge, self._centre, deletes, link.protected_ranges, self._after_request)
+                self.counts.deleted_points += listed.send(pieces, outbox)
             for surplus in self._deleted_points(pieces, outcome):
                 named = surplus if deletes is None else self._named_by(deletes, surplus, outcome)
                 self._remove(named, link, outcome, outbox)
@@ -333,7 +338,7 @@ class Copier:
     def _remove(self, surplus: Sequence[Difference], link: Link, outcome: Outcome, outbox: Outbox) -> None:
         for diff in surplus:
             free = subtracted([diff.span], link.protected_ranges)
-            outbox.add_removals(Removal(diff.device, diff.name, part.first, part.last) for part in free)
+            outbox.add_removals(DeletedTimes(diff.device, (diff.name,), SpanList.of([part[:2]])) for part in free)
             self.counts.deleted_points += diff.points if free == [diff.span] else 0
         protected = [(diff.key, part) for diff in surplus for part in within(link.protected_ranges, diff.span)]
         self._add_losses(outcome, LossCause.DELETE_NOT_CARRIED, protected)

@@ -14,10 +14,11 @@ from iotdb_cluster.errors import RequestError, ValueRefused
 from iotdb_cluster.protocol.payloads.packed_rows import most_packed_rows, pack_rows
 from iotdb_cluster.storage.columns.blocks import DeviceRows, joined
 from iotdb_cluster.storage.columns.row_sizes import text_sizes
+from iotdb_cluster.storage.columns.time_lists import grouped
 from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.helpers.sizes import CALL_BYTES, MIB
-from iotdb_cluster.types.pipes import Removal
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.span_lists import DeletedTimes, parts_of
 from iotdb_cluster.types.spans import MarkedSpan
 
 _ROWS_MAX_BYTES = 16 * MIB
@@ -25,7 +26,7 @@ _ROWS_MAX_BYTES = 16 * MIB
 
 A limit on the compressed size is not enough, because long, repetitive strings compress to almost nothing.
 """
-_REMOVALS_OF_CALL = 500
+_WAITING_REMOVALS_MAX = 500
 
 
 @dataclass(slots=True)
@@ -62,7 +63,7 @@ class Outbox:
         self._rows: list[DeviceRows] = []
         self._points = 0
         self._size_bytes = 0
-        self._removals: list[Removal] = []
+        self._removals: list[DeletedTimes] = []
         self.too_old: dict[str, MarkedSpan] = {}
         """For each device, a time range that covers the points which were too old for the centre's TTL.
 
@@ -79,10 +80,10 @@ class Outbox:
         if self._points >= self._centre.pace.request_points or self._size_bytes >= _ROWS_MAX_BYTES:
             self._send_rows()
 
-    def add_removals(self, removals: Iterable[Removal]) -> None:
+    def add_removals(self, removals: Iterable[DeletedTimes]) -> None:
         for removal in removals:
             self._removals.append(removal)
-            if len(self._removals) >= _REMOVALS_OF_CALL:
+            if len(self._removals) >= _WAITING_REMOVALS_MAX:
                 self._send_removals()
 
     def flush(self) -> None:
@@ -94,8 +95,9 @@ class Outbox:
     def _send_removals(self) -> None:
         removals = self._removals
         self._removals = []
-        self._centre.remove(self._fencing_token, removals)
-        self._after_request()
+        for part in parts_of(grouped(removals)):
+            self._centre.remove(self._fencing_token, part)
+            self._after_request()
 
     def _send_rows(self) -> None:
         if self._saved is not None:

@@ -1,8 +1,10 @@
 """The bytes of the calls of a pipe (docs/internals/wire/payloads.md, "Pipes"). Readers raise `MalformedInput`."""
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from hashlib import blake2b
 from itertools import accumulate, chain, pairwise
+from typing import Annotated
 
 import numpy as np
 
@@ -10,6 +12,7 @@ from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.packed_rows import compressed, encode_names, read_compressed, read_names
 from iotdb_cluster.protocol.payloads.plans import encode_path_times, read_path_times
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i32, i64, read_all, text
+from iotdb_cluster.protocol.payloads.records import encode_record, read_records
 from iotdb_cluster.storage.timeseries.parquet.packed_arrays import PackedArrays, pack
 from iotdb_cluster.types.pipes import (
     SCOPES_MAX,
@@ -19,11 +22,11 @@ from iotdb_cluster.types.pipes import (
     ExpiredTimes,
     PipeSchema,
     RangeDigest,
-    Removal,
     Scope,
     Sender,
 )
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement
+from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
 
 _CHECKSUM = np.dtype("<u8")
 
@@ -173,12 +176,59 @@ def _read_measurement(reader: PayloadReader) -> Measurement:
 # -- removals ----------------------------------------------------------------------------------------------------------
 
 
-def encode_removals(removals: Sequence[Removal]) -> bytes:
-    return compressed(each(removals, lambda one: text(one.device) + text(one.name) + i64(one.first) + i64(one.last)))
+_WITH_LISTS = i32(-1)
+"""The first bytes of removals with lists of time ranges. Single removals begin with their count."""
 
 
-def read_removals(reader: PayloadReader) -> tuple[Removal, ...]:
-    def read(inner: PayloadReader) -> tuple[Removal, ...]:
-        return inner.each(lambda: Removal(inner.text(), inner.text(), inner.i64(), inner.i64()), 24)
+@dataclass(frozen=True)
+class _RemovalRecord:
+    device: Annotated[str, 1]
+    measurements: Annotated[tuple[str, ...], 2]
+    spans: Annotated[bytes, 3]
+    """The first and the last time of each range, each as an i64."""
 
-    return read_all(read, reader.what, read_compressed(reader))
+
+def encode_removals(removals: Sequence[DeletedTimes]) -> bytes:
+    """Encode the time ranges that a sender removes from some series. Each series may occur only once."""
+    records = [_RemovalRecord(device, names, spans.big_endian()) for device, names, spans in removals]
+    return compressed(_WITH_LISTS + each(records, encode_record))
+
+
+def encode_single_removals(removals: Sequence[DeletedTimes]) -> bytes:
+    """Encode removals with an item for each series and time range. Delete when the minimum format is 14."""
+    items = [
+        text(device) + text(name) + i64(first) + i64(last)
+        for device, names, spans in removals
+        for name in names
+        for first, last in spans
+    ]
+    return compressed(each(items, bytes))
+
+
+def read_removals(reader: PayloadReader) -> tuple[DeletedTimes, ...]:
+    data = read_compressed(reader)
+    if data.startswith(_WITH_LISTS):
+        return read_all(_read_removal_lists, reader.what, data.removeprefix(_WITH_LISTS))
+    return read_all(_read_single_removals, reader.what, data)
+
+
+def _read_removal_lists(reader: PayloadReader) -> tuple[DeletedTimes, ...]:
+    records = read_records(_RemovalRecord, reader)
+    series = [(record.device, name) for record in records for name in record.measurements]
+    if len(set(series)) < len(series):
+        raise MalformedInput(f"{reader.what}: a series occurs twice")
+    try:
+        return tuple(
+            DeletedTimes(each.device, each.measurements, SpanList.of_big_endian(each.spans)) for each in records
+        )
+    except ValueError as error:
+        raise MalformedInput(f"{reader.what}: {error}") from error
+
+
+def _read_single_removals(reader: PayloadReader) -> tuple[DeletedTimes, ...]:
+    """Read the removals of a sender of 0.13.0. Delete when the minimum format is 14."""
+    items = reader.each(lambda: (reader.text(), reader.text(), reader.i64(), reader.i64()), 24)
+    return tuple(
+        DeletedTimes(device, (name,), SpanList.of([(first, last)] if first <= last else []))
+        for device, name, first, last in items
+    )

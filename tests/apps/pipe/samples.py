@@ -20,13 +20,13 @@ from iotdb_cluster.types.pipes import (
     ExpiredTimes,
     PipeSchema,
     RangeDigest,
-    Removal,
     Scope,
     Sender,
 )
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, LogicalType, Measurement
 from iotdb_cluster.types.series_ranges import ALL_SERIES, SeriesRanges
+from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
 from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan
 
 _GAPS = np.array([True, False, True, True, False])
@@ -68,7 +68,11 @@ CALLS = {
         codec.encode_schema,
         codec.read_schema,
     ),
-    "removals": ((Removal(".a", "v", LEAST_TIME, 5),), codec.encode_removals, codec.read_removals),
+    "removals": (
+        (DeletedTimes(".a", ("v", "w"), SpanList.of([(LEAST_TIME, 5), (7, 7)])),),
+        codec.encode_removals,
+        codec.read_removals,
+    ),
 }
 """Each value with its encoder and its reader."""
 

@@ -38,11 +38,10 @@ from iotdb_cluster.storage.columns.sparse_rows import series_of_points
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.patterns import BELOW
-from iotdb_cluster.types.pipes import PipeRefused, PipeSchema, Removal, Sender, check_pipe_name
+from iotdb_cluster.types.pipes import PipeRefused, PipeSchema, Sender, check_pipe_name
 from iotdb_cluster.types.plans import ChangePropertiesPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import ALIAS, DataType, Measurement
-from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
-from iotdb_cluster.types.spans import Span, union
+from iotdb_cluster.types.span_lists import DeletedTimes
 from iotdb_cluster.types.status.jobs import safe_text
 from iotdb_cluster.types.widening import can_widen
 
@@ -164,22 +163,20 @@ async def _insert(call: PipeCall, writes: Writes, rows: DeviceRows) -> int:
     return count_expired_points(rows, refused)
 
 
-async def remove_points(call: PipeCall, sender: Sender, removals: Sequence[Removal]) -> None:
+async def remove_points(call: PipeCall, sender: Sender, removals: Sequence[DeletedTimes]) -> None:
     await _fenced_state(call, sender)
     target = sender.target.path
-    series = [paths.series_path(target + removal.device, removal.name) for removal in removals]
-    for path, removal in zip(series, removals, strict=True):
-        check_inside(target, removal.device)
-        paths.check_measurement(removal.name)
-        paths.check_series(path)
-    with audited("DeleteByPipe", target, call.session.user, call.session.login.address, list(dict.fromkeys(series))):
+    series: dict[str, None] = {}
+    for device, names, _ in removals:
+        check_inside(target, device)
+        for name in names:
+            paths.check_measurement(name)
+            path = paths.series_path(target + device, name)
+            paths.check_series(path)
+            series[path] = None
+    with audited("DeleteByPipe", target, call.session.user, call.session.login.address, list(series)):
         call.permissions.check(DeleteData((target,)))
-        spans: dict[tuple[str, str], list[Span]] = {}
-        for device, name, first, last in removals:
-            if first <= last:
-                spans.setdefault((target + device, name), []).append((first, last))
-        deleted = [DeletedTimes(device, (name,), SpanList.of(union(own))) for (device, name), own in spans.items()]
-        await delete_times(call.node, target, deleted)
+        await delete_times(call.node, target, [each._replace(device=target + each.device) for each in removals])
 
 
 async def _fenced_state(call: PipeCall, sender: Sender) -> MetaState:

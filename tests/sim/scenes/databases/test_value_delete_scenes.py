@@ -6,11 +6,19 @@ from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 
+from iotdb_cluster.apps.pipe.client import PipeClient
+from iotdb_cluster.apps.pipe.comparison import Comparison
+from iotdb_cluster.apps.pipe.copier import Copier
+from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
 from iotdb_cluster.errors import ChangeRunning, NoLeader, OutcomeUnknown, RequestError
+from iotdb_cluster.protocol.payloads import pipes
+from iotdb_cluster.server.requests.continuous import run
 from iotdb_cluster.server.requests.statements import matching_rows, value_deletes
 from iotdb_cluster.server.requests.statements.executor import Statements
 from iotdb_cluster.server.requests.watches import DatabaseWatch
 from iotdb_cluster.storage.timeseries.watches import Watches
+from iotdb_cluster.types.pipes import ExpiredTimes
+from iotdb_cluster.types.spans import MarkedSpan
 from tests.sim.cluster.moving_scene import new_session
 from tests.sim.cluster.query_scene import COARSE, COARSE_MS, FINE, FINE_MS, QueryScene
 from tests.sim.cluster.two_sites import SOURCE, Site, TwoSites
@@ -223,3 +231,71 @@ def test_a_pipe_carries_a_thousand_points_and_keeps_the_own_points_of_the_centre
     assert [] == sites.edge.losses()
     sites.once(deletes=True)
     assert () == sites.edge.leader().node.cluster.state.pipes.named("ulm").deletes
+
+
+def with_deleted_rows(*, before_delete=lambda sites: None):
+    """A pipe has copied 200 rows of 20 series, and then the edge has deleted every second row of all but `ok`."""
+    sites, names = TwoSites(), [f"s{number}" for number in range(20)]
+    rows = ", ".join(f"({time}, {time % 2}{', 1.5' * len(names)})" for time in range(200))
+    sites.edge.sql(f"INSERT INTO {SOURCE}.plc(time, ok, {', '.join(names)}) VALUES {rows}")
+    sites.once(deletes=True)
+    before_delete(sites)
+    sites.edge.sql(f"DELETE FROM {SOURCE}.plc.s* WHERE ok = 0")
+    sites.calls.clear()
+    return sites
+
+
+def test_a_pipe_sends_the_list_of_deleted_rows_whole_and_spares_the_points_that_were_written_again():
+    sites = with_deleted_rows()
+    sites.edge.put("plc.s3", [10, 12], 2.5)
+    with patch.object(Comparison, "_by_points", side_effect=AssertionError):
+        assert 1_998 == sites.once(deletes=True).counts.deleted_points
+    assert (1, []) == (sites.calls.count("pipeRemovals"), sites.edge.losses())
+    assert sites.edge.content() == sites.centre.content()
+
+
+def test_a_centre_of_the_previous_release_gets_single_removals():
+    sites = with_deleted_rows()
+    with patch.object(PipeClient, "takes_lists", False), patch.object(pipes, "encode_removals", None):
+        assert 2_000 == sites.once(deletes=True).counts.deleted_points
+    assert sites.edge.content() == sites.centre.content()
+
+
+def test_a_list_spares_the_only_copy_of_a_dropped_series():
+    def create_again(sites):
+        sites.edge.sql(f"DELETE TIMESERIES {SOURCE}.plc.s3")
+        sites.edge.put("plc.s3", [500])
+
+    sites = with_deleted_rows(before_delete=create_again)
+    sites.once(deletes=True)
+    assert [*range(200), 500] == times_of(sites.centre, "plc.s3")
+    assert [*range(1, 200, 2)] == times_of(sites.centre, "plc.s4")
+    assert {LossCause.DELETE_OF_ONLY_COPY} == {loss.cause for loss in sites.edge.losses()}
+
+
+@pytest.mark.parametrize("cause", ["protected", "expired"])
+def test_a_list_spares_the_times_at_which_the_centre_may_have_the_only_copy(cause):
+    sites, carry_deletes = with_deleted_rows(), Copier.carry_deletes
+
+    def with_protection(copier, spans, link, deletes):
+        return carry_deletes(copier, spans, link._replace(protected_ranges=(MarkedSpan(0, 99),)), deletes)
+
+    has_expired = patch.object(ExpiredTimes, "of", lambda times, device: 99)
+    with patch.object(Copier, "carry_deletes", with_protection) if cause == "protected" else has_expired:
+        sites.once(deletes=True)
+    assert [*range(100), *range(101, 200, 2)] == times_of(sites.centre, "plc.s4")
+
+
+def test_a_query_removes_the_results_of_all_series_by_one_entry():
+    scene, names = QueryScene(), [f"s{number}" for number in range(20)]
+    times = range(scene.start, scene.start + 20 * FINE_MS, FINE_MS // 2)
+    rows = ", ".join(f"({time}{f', {time // FINE_MS % 2}' * len(names)})" for time in times)
+    scene.sql(f"INSERT INTO root.raw.d(time, {', '.join(names)}) VALUES {rows}")
+    scene.sql(FINE)
+    scene.come_to_rest()
+    with patch.object(run, "delete_times", side_effect=run.delete_times) as delete_times:
+        scene.sql("DELETE FROM root.raw.d.* WHERE s0 = 0")
+        scene.come_to_rest()
+    expected = {(f"d.{name}", time): 2 for name in names for time in times[::2] if time // FINE_MS % 2}
+    assert expected == scene.points_below("root.fine")
+    assert {len(names)} == {len(call.args[2]) for call in delete_times.call_args_list}

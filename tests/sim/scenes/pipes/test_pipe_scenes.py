@@ -16,8 +16,10 @@ from iotdb_cluster.cluster.metagroup.derived.pipe_steps import Resync
 from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.requests.pipes import centre, edge
+from iotdb_cluster.storage.columns.time_lists import grouped
 from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.pipes import PipeRefused
+from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
 from tests.sim.bugs.fit import FitCheck
 from tests.sim.cluster.two_sites import SOURCE, TARGET, Site, TwoSites
 
@@ -287,12 +289,12 @@ def finishes_waiting_times_too(self, done):
 
 def repeats_the_deletes(self, spans, link, deletes):
     removals = [
-        centre.Removal(device, name, span.first, span.last)
+        DeletedTimes(device, (name,), SpanList.of([(span.first, span.last)]))
         for span in spans
         for device, own in self._schemas.carried.items()
         for name, _ in own
     ]
-    self._centre.remove(self.fencing_token, removals)
+    self._centre.remove(self.fencing_token, grouped(removals))
     return agenda.Outcome(list(spans))
 
 
