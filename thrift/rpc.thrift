@@ -283,6 +283,7 @@ service TSIService {
   /**
    * Writes one row. The status 200 means that a majority has stored it. A point replaces one with the same timestamp.
    * Put a string in single or double quotes, as in SQL: send 'open' with its quotes. They are not stored.
+   * With `sql=current`, double such a quote inside the string: 'it''s'.
    * With `enable_auto_create_schema`, a missing series is created, with the type that its first value suggests.
    */
   TSStatus insert(1: TSInsertReq req)

@@ -68,6 +68,18 @@ class Token:
         return ParseError(problem, self.start_pos, self.end_pos, is_semantic=is_semantic)
 
 
+def has_doubled_quotes(texts: bytes) -> bool:
+    """Tell whether `with_single_quotes` may change one of the values in some encoded texts."""
+    return b"''" in texts or b'""' in texts
+
+
+def with_single_quotes(text: str) -> str:
+    """Undo the doubling of the quotes inside a value, if it is a string in quotes. The enclosing quotes stay."""
+    quote = text[:1]
+    is_string = len(text) > 2 and quote in "'\"" and text[-1] == quote
+    return quote + text[1:-1].replace(quote * 2, quote) + quote if is_string else text
+
+
 def pieces(text: str, rules: Rules, start: int = 0) -> Iterator[tuple[str, int, int]]:
     """Yield the kind, start and end of each token and comment. Any text is accepted, and the last kind is `end`."""
     for found in _expression(text.isascii(), is_2020=rules.has_2020_syntax).finditer(text, start):

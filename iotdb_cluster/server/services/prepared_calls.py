@@ -25,8 +25,10 @@ from iotdb_cluster.server.requests.ingest.parts import routed_block, routed_plan
 from iotdb_cluster.server.requests.ingest.prepared_writes import PreparedRow, PreparedWrite, ReadRow
 from iotdb_cluster.server.requests.ingest.time_units import needs_check
 from iotdb_cluster.server.requests.sessions import Caller, Session
+from iotdb_cluster.sql.tokens import has_doubled_quotes
 from iotdb_cluster.storage.columns.values import may_not_fit
 from iotdb_cluster.system.large_requests import LARGE_BYTES
+from iotdb_cluster.types.client_kinds import ClientKind
 
 _FIELD = struct.Struct(">Bh").pack
 _START = struct.Struct(">i6sq")
@@ -48,6 +50,14 @@ class PreparedRequest(NamedTuple):
 
     sessionId: int
     row: PreparedRow
+
+
+def doubles_quotes(session: Session) -> bool:
+    """Tell whether a doubled quote in a string of `insert` means a single one, as it does in the session's SQL.
+
+    Our own client never doubles one: it sends each string as it is, between two quotes.
+    """
+    return session.kind is ClientKind.GENERATED and not session.rules.has_2020_syntax
 
 
 def _end_of_names(marker: bytes, message: bytes, at: int) -> int:
@@ -178,6 +188,8 @@ def _reader_of_texts(count: int) -> ReadRow:
     def read_row(message: bytes, at: int, session: Session, state: MetaState) -> tuple[bytes, bytes] | None:
         values = message[at:-13]
         if True in read_texts(values, 0, checks) and not session.rules.rounds_integers:
+            return None
+        if has_doubled_quotes(values) and doubles_quotes(session):
             return None
         if message[-13:-10] != _BEFORE_TIME or message[-2:] != _END:
             return None

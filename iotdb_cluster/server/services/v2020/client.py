@@ -45,11 +45,12 @@ from iotdb_cluster.server.services.client_calls import ClientCalls, stored
 from iotdb_cluster.server.services.convert import ordinal, refused_rows, status, status_of
 from iotdb_cluster.server.services.jobs import job_status_of
 from iotdb_cluster.server.services.part_messages import part_messages
-from iotdb_cluster.server.services.prepared_calls import PreparedCalls, PreparedRequest
+from iotdb_cluster.server.services.prepared_calls import PreparedCalls, PreparedRequest, doubles_quotes
 from iotdb_cluster.server.services.v2020.row_batches import RowBatch, answer_to_rows, rows_of_request
 from iotdb_cluster.server.services.v2020.tablets import write_tablet
 from iotdb_cluster.server.services.v2020.values import block_of_client, first_reply, next_reply, tablet_plan
 from iotdb_cluster.sql import statements as sql
+from iotdb_cluster.sql.tokens import with_single_quotes
 from iotdb_cluster.storage.columns.tablets import Tablet, block_of_tablet
 from iotdb_cluster.storage.columns.values import may_not_fit
 from iotdb_cluster.types import paths
@@ -261,7 +262,8 @@ class ClientService(ClientCalls[structs.TSStatus]):
         check_field_count(len(request.measurements))
         device = await self._writable(session, request)
         prefers_double = not session.rules.inserts_texts
-        plan = row_plan(device, request.timestamp, request.measurements, request.values, prefers_double=prefers_double)
+        values = list(map(with_single_quotes, request.values)) if doubles_quotes(session) else request.values
+        plan = row_plan(device, request.timestamp, request.measurements, values, prefers_double=prefers_double)
         if needs_check(request.timestamp, session, checked.precision):
             await self._clients.time_unit_check(session).check_whole(blocks_of_plans([plan]))
         if session.rules.rounds_integers or not any(map(may_not_fit, request.values)):
@@ -308,7 +310,9 @@ class ClientService(ClientCalls[structs.TSStatus]):
     ) -> structs.TSExecuteInsertRowInBatchResp | EncodedResult:
         """Write rows of any devices, with a status for each. Rows of the same device take effect in their order."""
         # A sparse block of texts cannot carry the rules that round integers.
-        rows = rows_of_request(request, allows_sparse=not session.rules.rounds_integers)
+        rows = rows_of_request(
+            request, doubles_quotes=doubles_quotes(session), allows_sparse=not session.rules.rounds_integers
+        )
         refused = await self._clients.insert_rows(rows, session)
         if refused:
             raise PartsRefused(refused.values(), answer_to_rows(rows.count, refused))

@@ -22,6 +22,7 @@ from iotdb_cluster.server.requests.ingest.layout import RowBlocks, blocks_of_row
 from iotdb_cluster.server.services.convert import status
 from iotdb_cluster.server.services.part_messages import part_messages
 from iotdb_cluster.server.services.row_names import LIST_HEAD, RowNamesReader
+from iotdb_cluster.sql.tokens import has_doubled_quotes, with_single_quotes
 from iotdb_cluster.storage.columns.values import TIME
 
 _END = b"\0\0"
@@ -33,8 +34,8 @@ class RowBatch:
     """The arguments of `insertRowInBatch`, decoded directly to arrays."""
 
     sessionId: int
-    arrange: Callable[[bool], RowBlocks]
-    """Returns the rows as blocks. The argument says whether these may be sparse, which depends on the session."""
+    arrange: Callable[..., RowBlocks]
+    """Returns the rows as blocks, given `allows_sparse` and `doubles_quotes`, which depend on the session."""
 
 
 def _read_rows(reader: RowNamesReader, data: bytes, at: int, budget: Budget) -> tuple[tuple[RowBatch], int]:
@@ -79,9 +80,14 @@ def _read_rows(reader: RowNamesReader, data: bytes, at: int, budget: Budget) -> 
     is_text = ~is_list
     times = np.frombuffer(data, ">i8", rows, times_at).astype(TIME)
 
-    def arrange(allows_sparse: bool) -> RowBlocks:
+    def arrange(allows_sparse: bool, *, doubles_quotes: bool = False) -> RowBlocks:
         layout = reader.layout(head, allows_sparse, partial(layout_of_texts, head.names, allows_sparse=allows_sparse))
-        return layout.filled(times, content, starts[is_text], lengths[is_text])
+        if not (doubles_quotes and has_doubled_quotes(texts)):
+            return layout.filled(times, content, starts[is_text], lengths[is_text])
+        places = zip(starts[is_text].tolist(), behind[is_text].tolist(), strict=True)
+        singles = [with_single_quotes(texts[low:high].decode()) for low, high in places]
+        sizes = np.array(list(map(len, singles)), np.int64)
+        return layout.filled(times, np.frombuffer("".join(singles).encode(), np.uint8), sizes.cumsum() - sizes, sizes)
 
     return (RowBatch(head.session_id, arrange),), len(data)
 
@@ -93,13 +99,15 @@ def node_codec(limits: Limits) -> Codec:
     return codec
 
 
-def rows_of_request(request: structs.TSInsertInBatchReq | RowBatch, *, allows_sparse: bool) -> RowBlocks:
+def rows_of_request(
+    request: structs.TSInsertInBatchReq | RowBatch, *, allows_sparse: bool, doubles_quotes: bool = False
+) -> RowBlocks:
     """Convert a decoded request to blocks of rows.
 
     If its lists of devices, timestamps, measurements and values differ in length, all rows are refused.
     """
     if isinstance(request, RowBatch):
-        return request.arrange(allows_sparse)
+        return request.arrange(allows_sparse, doubles_quotes=doubles_quotes)
     devices, times = request.deviceIds, request.timestamps
     names, values = request.measurementsList, request.valuesList
     try:
@@ -107,6 +115,8 @@ def rows_of_request(request: structs.TSInsertInBatchReq | RowBatch, *, allows_sp
     except MalformedInput as refusal:
         count = max(len(devices), len(times), len(names), len(values))
         return RowBlocks(count, (), [(refusal, range(count))])
+    if doubles_quotes:
+        values = [list(map(with_single_quotes, row)) for row in values]
     return blocks_of_rows(devices, times, names, values, allows_sparse=allows_sparse)
 
 
