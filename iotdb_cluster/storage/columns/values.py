@@ -98,25 +98,25 @@ def may_not_fit(text: str) -> bool:
     """Return False if no type of series has a `rounding_error` for a text. This is quick for ordinary values."""
     if len(text) < _LARGE_DIGITS and "e" not in text and "E" not in text:
         return False
-    return is_large_integer(text) or _overflows(text, DataType.FLOAT)
+    return is_large_integer(text) or _overflows_float(text)
 
 
-def _overflows(text: str, data_type: DataType) -> bool:
+def _overflows_float(text: str) -> bool:
+    """Tell whether only a DOUBLE can hold a number. One that no type can hold, such as 1e999, means an infinity."""
     try:
         number = float(text)
     except ValueError:
         return False
-    return math.isinf(_narrowed(number) if data_type is DataType.FLOAT else number) and text[-1].lower() not in "fy"
+    return math.isfinite(number) and math.isinf(_narrowed(number))
 
 
 def rounding_error(text: str, data_type: DataType, measurement: str) -> WrongType | None:
     """Return the error for a number that a FLOAT or DOUBLE series would change by more than its last digits.
 
-    That is an INT64 beyond 2^53 that it would round, or a finite number that would become infinite.
+    That is an INT64 beyond 2^53 that it would round, or a DOUBLE that would become infinite as a FLOAT.
     """
-    if data_type in DECIMALS and _overflows(text, data_type):
-        is_double = data_type is DataType.FLOAT and not _overflows(text, DataType.DOUBLE)
-        advice = widening_advice(data_type, DataType.DOUBLE) if is_double else ""
+    if data_type is DataType.FLOAT and _overflows_float(text):
+        advice = widening_advice(data_type, DataType.DOUBLE)
         return WrongType(f"{measurement} is {data_type.name}, and {text[:60]} is beyond its range{advice}")
     if data_type not in DECIMALS or not is_large_integer(text) or CONVERTERS[data_type](text) == int(text):
         return None
