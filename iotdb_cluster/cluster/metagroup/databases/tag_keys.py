@@ -141,12 +141,13 @@ class TagKeys:
         A tag that is stored with the series takes precedence. The tags from the path are not stored, so that devices
         which differ only in their tag values can still share one list of measurements.
         """
-        device = split_series(schema.path)[0]
+        tags = {TAG + key: value for key, value in self.tags_of(split_series(schema.path)[0]).items()}
+        return replace(schema, props=tuple(sorted((tags | dict(schema.props)).items()))) if tags else schema
+
+    def tags_of(self, device: str) -> dict[str, str]:
+        """Return the tags that the last levels of a device's path stand for, in the order of these levels."""
         keys = self.keys_of(device)
-        if not keys:
-            return schema
-        tags = {TAG + key: name_of(value) for key, value in zip(keys, nodes_of(device)[3:], strict=True)}
-        return replace(schema, props=tuple(sorted((tags | dict(schema.props)).items())))
+        return dict(zip(keys, map(name_of, nodes_of(device)[3:]), strict=True)) if keys else {}
 
     def keys_of(self, device: str) -> tuple[str, ...]:
         """Return the tag keys whose values are the last levels of a device's path, or an empty tuple.

@@ -22,7 +22,9 @@ from iotdb_cluster.server.query.plan.planner import QueryPlanner
 from iotdb_cluster.server.query.plan.query_doubts import doubts_about
 from iotdb_cluster.server.query.plan.scope_binder import has_aggregate
 from iotdb_cluster.server.query.rows import Rows
+from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.server.requests.permissions import READ_TIMESERIES, Permissions
+from iotdb_cluster.server.requests.statements.tag_conditions import check_is_no_path_tag
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, Time, paths_in
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.sql.rules import CURRENT
@@ -68,6 +70,7 @@ class MatchingRows:
     def __init__(
         self, node: NodeParts, context: QueryContext, permissions: Permissions, statement: DeleteByValue
     ) -> None:
+        self._node = node
         self._context = context
         self._permissions = permissions
         self._statement = statement
@@ -100,11 +103,13 @@ class MatchingRows:
         for pattern, found in catalog.items():
             self._require_reading(pattern, [series.path for series in found])
         for name in self._names if names else ():
-            await self._check_name(name, names)
+            await self._check_name(name, names, catalog)
         targets = {device: tuple(sorted(names[device])) for device in sorted(names)}
         return targets, [pattern for pattern, found in catalog.items() if not found]
 
-    async def _check_name(self, name: str, devices: Iterable[str]) -> None:
+    async def _check_name(
+        self, name: str, devices: Iterable[str], targets: Mapping[str, Sequence[KnownSeries]]
+    ) -> None:
         """Refuse a name in the condition that the user may not read, or that none of the devices has."""
         pattern = self._statement.points.patterns[0]
         shown = series_path(pattern if pattern.endswith(ANY_NODES) else split_series(pattern)[0], name)
@@ -112,6 +117,7 @@ class MatchingRows:
         # An alias stands for the path of its series.
         self._require_reading(shown, [found[0].path if found else path for path, found in catalog.items()])
         if not any(catalog.values()):
+            check_is_no_path_tag(name, self._statement.condition, targets, self._node.cluster.ready_state().tag_keys)
             raise ExpressionRefused(
                 f"nothing was deleted, because the condition names {current_path_text(name)}, and none of the "
                 "devices has a measurement of that name. Names are case-sensitive, and a string needs single quotes"

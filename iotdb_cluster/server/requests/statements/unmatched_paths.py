@@ -82,6 +82,16 @@ class UnmatchedPaths:
         """Return the end of a message that suggests a pattern with matches for a query, or "" if there is none."""
         return await self._series_below(pattern) or await self._name_below(pattern) or await self._similar(pattern)
 
+    async def advice_for_change(self, patterns: Sequence[str]) -> str:
+        """Return the end of the message that no series to delete or alter exists, if some lie below the patterns.
+
+        IoTDB's own client libraries get IoTDB's message alone.
+        """
+        for pattern in patterns[:MOST_UNMATCHED] if self._session.kind.refuses_doubtful_queries else ():
+            if advice := await self._series_below(pattern):
+                return advice
+        return ""
+
     async def _listed(self, patterns: Sequence[str]) -> list[str]:
         """Return the series that the user may see among those that patterns match, also by an alias."""
         catalog = await self._finder.matching(patterns, self._session.rules)

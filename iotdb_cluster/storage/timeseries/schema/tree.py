@@ -528,7 +528,7 @@ class SchemaTree:
             raise PathNotFound(f"Path [{plan.path}] does not exist")
         present = found.schema.props
         if present not in (keeping_widening(plan.before, present), keeping_widening(plan.after, present)):
-            raise MetadataRefused(f"{plan.path} was changed by somebody else at the same time; nothing was done")
+            raise MetadataRefused(f"{plan.path} was changed by somebody else at the same time, and keeps that change")
 
     def change_properties(self, path: str, props: Properties) -> None:
         """Replace the properties of a series that exists, except for those that record a widening of its type."""
