@@ -22,6 +22,7 @@ from iotdb_cluster.cli.options import (
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.messages.wording import counted
+from iotdb_cluster.types.paths import ROOT, stored_path
 from iotdb_cluster.types.precision import Precision
 
 
@@ -55,6 +56,7 @@ def export(
     from iotdb_cluster.apps.import_export.exporter.exporter import PARTS_SUFFIX, export_query
     from iotdb_cluster.cli.progress_bar import ProgressBar
     from iotdb_cluster.cli.target import logged_in
+    from iotdb_cluster.client.interactive.schema_lookup import SchemaLookup
 
     if form not in FORMS:
         raise CommandRefused(f"--form {form}: one of {', '.join(FORMS)} is needed")
@@ -73,6 +75,10 @@ def export(
         ) as session,
         ProgressBar() as bar,
     ):
+        if source.startswith(f"{ROOT}."):
+            # An export takes one path, so the others need an export each.
+            left_out = SchemaLookup(session).left_out([stored_path(source)], matches_below=True)
+            notes += [f"{sentence}: export each of them" for sentence in left_out]
         bar.begin("exporting", None)
         rows, kept = export_query(
             session,

@@ -22,7 +22,7 @@ _LINES_MAX = 20
 
 
 def rename(
-    old: Annotated[str, typer.Argument(metavar="OLD", help="The path of a series, a device or a database.")],
+    old: Annotated[str, typer.Argument(metavar="OLD", help="A series, a device or a database, or a pattern.")],
     new: Annotated[str, typer.Argument(metavar="NEW", help="Its new path. If that exists, the two are merged.")],
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Show and check the plan, and change nothing.")] = False,
@@ -33,16 +33,17 @@ def rename(
     """Rename or move a series, a device or a database.
 
     It copies everything at and below OLD, with its TTL and the results of continuous queries, and deletes the old
-    series once a comparison agrees. If it is interrupted, run it again.
+    series once a comparison agrees. If it is interrupted, run it again. Both paths may have the same wildcards.
 
     The exit status is 3 if a collector still writes to OLD.
 
     \b
-    Example:
+    Examples:
       iotdb-cluster rename root.plant.pmup root.plant.pump
+      iotdb-cluster rename 'root.plant.*.temp' 'root.plant.*.celsius'
     """
     from iotdb_cluster.apps.rename.calls import RenameCalls
-    from iotdb_cluster.apps.rename.plan import check_paths
+    from iotdb_cluster.apps.rename.path_moves import check_paths
     from iotdb_cluster.apps.rename.renaming import Renaming, StillWritten
     from iotdb_cluster.cli.progress_bar import ProgressBar
 
@@ -77,11 +78,21 @@ def rename(
 
 
 def _plan_lines(renaming: Renaming) -> Iterator[str]:
+    from iotdb_cluster.apps.rename.path_moves import PathMove, pattern_text
     from iotdb_cluster.apps.rename.retention import ttl_text
     from iotdb_cluster.sql.names import current_path_text
 
     plan = renaming.plan
-    yield f"Rename {current_path_text(plan.old)} to {current_path_text(plan.new)}:"
+    yield f"Rename {pattern_text(plan.old)} to {pattern_text(plan.new)}:"
+    yield from _first_lines(
+        [
+            f"  also rename {pattern_text(move.old)} to {pattern_text(move.new)}, which holds {move.part.content}"
+            for move in plan.parts
+        ]
+    )
+    if PathMove(plan.old, plan.new).has_wildcard and (matches := plan.matches):
+        old, new = map(current_path_text, matches[0])
+        yield f"  rename {len(matches):,} matching {plural(len(matches), 'path')}, such as {old} to {new}"
     for path in plan.new_databases:
         yield f"  create the database {current_path_text(path)}"
     yield from _first_lines(

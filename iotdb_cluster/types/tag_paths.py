@@ -24,6 +24,15 @@ def reserved_name(measurement: str, keys: Sequence[str]) -> str:
     return keyed_name(measurement, keys) + "\\" * (len(keys) + 1)
 
 
+def count_appended_keys(suffix: str) -> int | None:
+    """Return the number of keys in what `keyed_name` or `reserved_name` has appended to a measurement.
+
+    Return None if they cannot have appended this.
+    """
+    before, *keys = _SEPARATOR.split(suffix.rstrip("\\"))
+    return len(keys) if suffix and not before else None
+
+
 def split_keyed_name(name: str, count: int) -> tuple[str, tuple[str, ...]] | None:
     """Split a result of `keyed_name` or `reserved_name` into its measurement and `count` keys.
 

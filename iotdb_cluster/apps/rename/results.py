@@ -10,6 +10,7 @@ from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import replace
 
 from iotdb_cluster.apps.rename.calls import RenameCalls, Schemas
+from iotdb_cluster.apps.rename.path_moves import PathMove
 from iotdb_cluster.apps.rename.stages import SeriesPair, renamed
 from iotdb_cluster.cluster.controllers.retention.pending_windows import statement_of
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
@@ -23,7 +24,7 @@ from iotdb_cluster.sql.expressions import Call, parts_of
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.sql.tree import TimeGroups
 from iotdb_cluster.types.identity import META_GROUP
-from iotdb_cluster.types.paths import WILDCARD, is_prefix, series_path, split_series
+from iotdb_cluster.types.paths import WILDCARD, series_path, split_series
 from iotdb_cluster.types.patterns import BELOW, overlap
 from iotdb_cluster.types.schema import SOURCE
 
@@ -46,13 +47,13 @@ class QueryResults:
         for query in sorted(queries.queries, key=lambda query: len(queries.upstream_of(query))):
             self._follow(query)
 
-    def writers_of(self, path: str) -> list[str]:
-        """Return the queries that now write a series at or below a path."""
+    def writers_of(self, move: PathMove) -> list[str]:
+        """Return the queries that now write a series that moves."""
         return [
             query.name
             for query in self._state.continuous_queries.queries
-            if overlap(query.writes, [path, path + BELOW])
-            and any(is_prefix(path, copy.path) for copy in self._columns(query, self._calls.matching(query.reads)))
+            if overlap(query.writes, [move.old, move.old + BELOW])
+            and any(move.root_of(copy.path) for copy in self._columns(query, self._calls.matching(query.reads)))
         ]
 
     def _follow(self, query: ContinuousQuery) -> None:

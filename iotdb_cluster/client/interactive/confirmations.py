@@ -1,7 +1,7 @@
 """Counts what a statement would delete or replace, so that the prompt and the console can ask first."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from time import time_ns
 from typing import NamedTuple
 
@@ -67,7 +67,31 @@ def confirmation_for(session: InternalSession, text: str) -> Confirmation | None
     Raises `RequestError` if the series cannot be counted.
     """
     schema = SchemaLookup(session)
-    match parsed(text, schema.rules, session):
+    statement = parsed(text, schema.rules, session)
+    confirmation = _confirmation_of(statement, text, session, schema)
+    if confirmation is None:
+        return None
+    return replace(confirmation, message=" ".join([confirmation.message, *_left_out(statement, schema)]))
+
+
+def _left_out(statement: sql.Statement | None, schema: SchemaLookup) -> list[str]:
+    """Return a sentence for each path of a statement that leaves out parts of its database or measurement."""
+    match statement:
+        case sql.DeleteData(patterns) | sql.DeleteByValue(sql.DeleteData(patterns)) | sql.DeleteTimeseries(patterns):
+            matches_below = schema.rules.matches_below
+        case sql.DropDatabases(patterns):
+            matches_below = True
+        case sql.SetTtl(path) | sql.StatementSequence((_, sql.SetTtl(path))):
+            patterns, matches_below = (path,), path in schema.databases([path])
+        case _:
+            return []
+    return [f"The path {sentence}." for sentence in schema.left_out(patterns, matches_below=matches_below)]
+
+
+def _confirmation_of(
+    statement: sql.Statement | None, text: str, session: InternalSession, schema: SchemaLookup
+) -> Confirmation | None:
+    match statement:
         case sql.DeleteData(patterns, first, last):
             count = _count(schema, _Removal(patterns, first, last))
             message = f"This deletes {count.points} of {count.series:,} series."
@@ -135,7 +159,7 @@ def _of_into(session: InternalSession, text: str) -> Confirmation | None:
         with session.query(f"EXPLAIN CHANGES {text}") as result:
             counts = [different for _, points, _, different in result if points]
     except RequestError as error:
-        if error.code in (StatusCode.SQL_PARSE_ERROR, StatusCode.NO_PERMISSION_ERROR):
+        if error.code in (StatusCode.SQL_PARSE_ERROR, StatusCode.NO_PERMISSION_ERROR, StatusCode.PATH_NOT_EXIST_ERROR):
             raise
         return Confirmation(1, f"This may replace points. They could not be counted: {error.message}.")
     replaced = [count for count in counts if count]

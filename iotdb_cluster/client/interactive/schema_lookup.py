@@ -11,11 +11,21 @@ from iotdb_cluster.sql.parser.statements import parse
 from iotdb_cluster.sql.rules import RULES, Rules
 from iotdb_cluster.sql.times import time_literal
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of
+from iotdb_cluster.types.path_parts import (
+    PATTERNS_MAX,
+    Part,
+    databases_to_list,
+    left_out_text,
+    may_have_parts,
+    other_parts,
+)
 from iotdb_cluster.types.paths import ROOT, WILDCARD, name_of, split_series, stored_path
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, Pattern, is_wildcard
 from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.ttl_rules import rule_for
+
+_EXAMPLES_MAX = 100
 
 
 def parsed(text: str, rules: Rules, session: InternalSession) -> sql.Statement | None:
@@ -69,6 +79,38 @@ class SchemaLookup:
 
     def _literal(self, time: int) -> str:
         return str(time) if time < 0 else time_literal(time, self._session.precision)
+
+    def left_out(self, patterns: Sequence[str], *, matches_below: bool) -> list[str]:
+        """Return a sentence for each pattern that leaves out parts of its database or measurement."""
+        sentences = []
+        for pattern in patterns[:PATTERNS_MAX]:
+            if not may_have_parts(pattern, matches_below=matches_below):
+                continue
+            databases = list(map(stored_path, self._column("SHOW DATABASES")))
+            listed = databases_to_list(pattern, databases, self._session.tag_keys, matches_below=matches_below)
+            children = [
+                stored_path(path) for each in listed for path in self._column(f"SHOW CHILD PATHS {self.text(each)}")
+            ]
+            parts = [
+                part
+                for part in other_parts(pattern, [*databases, *children], matches_below=matches_below)
+                if part.of(pattern) not in patterns
+                and (
+                    part.is_database(pattern, databases) or self._has_series(part, pattern, matches_below=matches_below)
+                )
+            ]
+            if parts:
+                sentences.append(left_out_text(pattern, parts, self.text))
+        return sentences
+
+    def _has_series(self, part: Part, pattern: str, *, matches_below: bool) -> bool:
+        path = part.of(pattern)
+        listings = (
+            self._column(f"SHOW TIMESERIES {self.text(each)} LIMIT {_EXAMPLES_MAX}")
+            for each in dict.fromkeys([path, self.below(path) if matches_below else path])
+            if self.count([each])
+        )
+        return any(part.includes(stored_path(series), pattern) for listing in listings for series in listing)
 
     def points(self, patterns: Sequence[str], first: int = LEAST_TIME, last: int = GREATEST_TIME) -> dict[str, int]:
         """Count the points from `first` to `last` of each matching series that the user may read."""

@@ -7,10 +7,11 @@ from typing import Any
 
 from iotdb_cluster.apps.gateway.names import last_name, path_of, sql_path
 from iotdb_cluster.apps.gateway.requests import HttpRefused
-from iotdb_cluster.apps.line_protocol.paths import DEFAULT_POLICIES, POLICY_SIGN, DevicePaths
+from iotdb_cluster.apps.line_protocol.paths import DEFAULT_POLICIES, DevicePaths
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.types.path_parts import POLICY_SIGN, other_parts
 from iotdb_cluster.types.paths import nodes_of
 from iotdb_cluster.types.tag_paths import measurement_and_keys
 
@@ -128,10 +129,14 @@ class InfluxQL:
         The result is keyed by policy. A database named `DATABASE@POLICY` counts as a policy, unless an earlier release
         has created it.
         """
-        prefix = database + POLICY_SIGN
-        own = [name for name in names if name.startswith(prefix)]
-        new = [name for name in own if self._session.claim_tag_keys(path_of(name), (), 0).separatesPolicies]
-        return {name.removeprefix(prefix): name for name in new} | {"autogen": database}
+        parts = other_parts(path_of(database), map(path_of, names), matches_below=True)
+        own = {part.policy.removeprefix(POLICY_SIGN): database + part.policy for part in parts}
+        new = {
+            policy: name
+            for policy, name in own.items()
+            if self._session.claim_tag_keys(path_of(name), (), 0).separatesPolicies
+        }
+        return new | {"autogen": database}
 
 
 def _unquoted(text: str) -> str:

@@ -15,10 +15,10 @@ from iotdb_cluster.apps.import_export.exporter.series_columns import (
     is_by_device,
     series_columns,
 )
-from iotdb_cluster.apps.line_protocol.paths import POLICY_SIGN
 from iotdb_cluster.client.encoding.time_texts import time_texts
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
 from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.types.path_parts import POLICY_SIGN
 from iotdb_cluster.types.paths import series_path, stored_path
 from iotdb_cluster.types.precision import GREATEST_TIME, Precision
 from iotdb_cluster.types.schema import LogicalType

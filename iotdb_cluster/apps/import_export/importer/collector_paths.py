@@ -7,9 +7,10 @@ length *owns* the levels below a measurement's path. Lines with other keys get a
 from collections.abc import Collection, Iterator, Sequence
 
 from iotdb_cluster.apps.line_protocol.parser import Head
-from iotdb_cluster.apps.line_protocol.paths import DEFAULT_POLICIES, POLICY_SIGN, DatabaseKeys
+from iotdb_cluster.apps.line_protocol.paths import DEFAULT_POLICIES, DatabaseKeys
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.types.path_parts import POLICY_SIGN
 from iotdb_cluster.types.paths import ROOT, check_device, name_of, node_of, series_path, stored_path
 
 

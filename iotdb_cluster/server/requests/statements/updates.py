@@ -26,6 +26,7 @@ from iotdb_cluster.server.requests.statements.databases import DatabaseStatement
 from iotdb_cluster.server.requests.statements.deletes import DeleteStatements
 from iotdb_cluster.server.requests.statements.history_order import order_history
 from iotdb_cluster.server.requests.statements.inserts import InsertStatements
+from iotdb_cluster.server.requests.statements.left_out_parts import LeftOutParts
 from iotdb_cluster.server.requests.statements.replacements import accept_replacement
 from iotdb_cluster.server.requests.statements.running_queries import RunningQueries
 from iotdb_cluster.server.requests.statements.series import SeriesStatements
@@ -100,6 +101,11 @@ class UpdateExecutor:
 
     async def carry_out(self, statement: sql.Statement) -> None:
         """Execute a statement. Raises `NotPermitted`, and `Unsupported` for an unknown one."""
+        await self._carry_out_one(statement)
+        if not isinstance(statement, sql.InsertRows):
+            await LeftOutParts(self._update).warn(statement)
+
+    async def _carry_out_one(self, statement: sql.Statement) -> None:
         try:
             await self._check_and_execute(statement)
         except RequestError as error:
@@ -135,7 +141,7 @@ class UpdateExecutor:
             for part in parts:
                 await self._check_part(part)
         for part in parts:
-            await self.carry_out(part)
+            await self._carry_out_one(part)
 
     async def _check_part(self, part: sql.Statement) -> None:
         """Check one statement of a sequence before any of them runs, and raise the error that refuses it.

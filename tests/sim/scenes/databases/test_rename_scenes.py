@@ -93,7 +93,10 @@ def test_histories_are_merged_and_the_wider_type_counts(scene):
 @pytest.mark.parametrize(
     ("statements", "old", "new", "message"),
     [
-        ([], "root.plant.*", "root.other", "wildcard"),
+        ([], "root.plant.*", "root.other", "different wildcards"),
+        ([], "root.**.a.**", "root.**.b.**", "has ** twice"),
+        ([], "root.plant.*.bar", "root.plant.pmup2.*", "would be both an old and a new path"),
+        ([f"CREATE TIMESERIES {NEW}.bar FLOAT ATTRIBUTES(unit=kPa)"], OLD, NEW, f"is in 'bar', but {NEW}.bar is in"),
         ([], OLD, f"{OLD}.motor.x", "lies below the other"),
         ([], "root.plant.nothing", NEW, "there is no series, device or database"),
         ([], f"{OLD}.pressure", f"{OLD}.p", f"is an alias of {OLD}.bar"),
@@ -374,6 +377,44 @@ def test_a_database_that_is_created_again_after_the_seal_stays(scene, monkeypatc
     resumed.resolve(None)
     scene.run_ms(2_000)
     assert {5: 1} == bars(scene, OLD)
+
+
+def test_units_are_merged_once_they_agree_and_a_float_that_becomes_a_double_is_announced(scene):
+    scene.sql(f"CREATE TIMESERIES {NEW}.bar DOUBLE TAGS(unit=barg)")
+    follow_remedy(scene, scene.refusal(OLD, NEW), "ALTER TIMESERIES", ". Otherwise")
+    assert f"the FLOAT values of {OLD}.bar become DOUBLE" in scene.rename(OLD, NEW)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "renamed"),
+    [
+        ("root.plant.*.bar", "root.plant.*.p", {"pmup.p", "pmup2.p", "pmup.motor.bar"}),
+        ("root.**.bar", "root.**.p", {"pmup.p", "pmup2.p", "pmup.motor.p"}),
+        ("root.plant.pm*.motor", "root.plant.drives.pm*", {"pmup.bar", "pmup2.bar", "drives.pmup.bar"}),
+    ],
+)
+def test_each_wildcard_keeps_what_it_has_matched(scene, old, new, renamed):
+    insert(scene, f"{OLD}.motor", 0, 9)
+    assert run_rename(scene, old, new, before_call=at_call("DELETE", kill)).status == KILLED
+    assert "matching path" in scene.rename(old, new)
+    paths = {path.removeprefix("root.plant.") for path in scene.schema() if path.endswith((".bar", ".p"))}
+    assert renamed == paths
+    assert [0.25, 3.5, 7, 9] == sorted(
+        value for path in paths for _, value in scene.rows(f"SELECT {path} FROM root.plant")
+    )
+    assert "nothing left to rename" in scene.rename(old, new)
+
+
+@pytest.mark.parametrize(("old", "new"), [("root.fleet", "root.moved"), ("root.fleet.*.v", "root.fleet.*.w")])
+def test_the_requests_do_not_grow_with_the_devices_even_if_each_has_its_own_names(old, new):
+    def requests_for(devices):
+        scene, calls = RenameScene(), []
+        for number in range(devices):
+            scene.sql(f"INSERT INTO root.fleet.d{number}(time, v, s{number}) VALUES ({scene.start}, 1, {number})")
+        assert f"move {devices * (1 if '*' in old else 2)} points" in scene.rename(old, new, before_call=calls.append)
+        return len(calls)
+
+    assert requests_for(30) <= requests_for(10)
 
 
 def test_many_devices_are_copied_in_batches(scene, monkeypatch):

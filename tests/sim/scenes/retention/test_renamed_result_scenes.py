@@ -285,3 +285,19 @@ def test_the_same_command_finishes_after_a_kill_before_each_change(nodes):
         scene.run_ms(7_000)
     assert (0, True) == (status, kills >= 5), output
     check_results(scene)
+
+
+def test_the_results_of_all_devices_follow_a_field_that_is_renamed_by_a_pattern():
+    scene = plant(FINE)
+    before = {device: scene.points(f"root.fine.{device}") for device in ("old", "other")}
+    scene.rename("root.raw.*.s", "root.raw.*.t")
+    scene.come_to_rest()
+    assert before == {device: dict(scene.rows(f"SELECT t FROM root.fine.{device}")) for device in before}
+    assert [] == [path for path in scene.schema() if path.endswith(".s")]
+
+
+def test_results_in_a_retention_policy_follow_as_results():
+    scene = plant(FINE.replace("root.fine", "root.`raw@fine`"))
+    before = scene.points("root.`raw@fine`.old")
+    assert "also rename" not in scene.rename(OLD, NEW)
+    assert before == scene.points("root.`raw@fine`.new")
