@@ -261,12 +261,11 @@ class BaseSession:
             is_current = self._account.dialect is SqlDialect.CURRENT
             typed = as_mixed_rows(list(map(with_doubles, cells)) if is_current else cells, checked, zone, precision)
         listed = ListedRows(checked, cells)
-        refused, resolution = self._check(listed, choices)
+        resolution = self._check(listed, choices)
         if resolution.times is not None:
             checked = replace(checked, times=replace(checked.times, values=resolution.times))
             listed, typed = ListedRows(checked, cells), typed and replace(typed, times=resolution.times)
-        if typed is not None:
-            refused |= rows_with_illegal_devices(devices)
+        refused = {} if typed is None else rows_with_illegal_devices(devices)
         sent = [row for row in range(len(rows)) if row not in refused]
         if typed is None:
             times = checked.times.values.tolist()
@@ -342,7 +341,7 @@ class BaseSession:
             raise ValueRefused("a table brings its own types, times and columns: give it alone, or with time=")
         typed = read_typed_columns(device, measurements, data_types, times, columns, self._zone, self.precision)
         if typed.has_gaps:
-            return self._insert_table(typed.as_table(), choices, is_atomic=True)
+            return self._insert_table(typed.as_table(), choices)
         return self._insert_typed(typed, choices)
 
     def _insert_typed(self, typed: TypedColumns, choices: WriteChoices) -> int:
@@ -351,7 +350,7 @@ class BaseSession:
             self._warn()
             return 0
         values, given = typed.packed_values(), TabletRows(typed)
-        _, resolution = self._check(given, choices, is_atomic=True)
+        resolution = self._check(given, choices)
         if resolution.times is not None:
             given = TabletRows(typed := replace(typed, times=replace(typed.times, values=resolution.times)))
         request = _request(
@@ -401,17 +400,16 @@ class BaseSession:
         choices: WriteChoices,
         rows_max: int | None = None,
         on_progress: Callable[[int], None] | None = None,
-        *,
-        is_atomic: bool = False,
     ) -> int:
         if rows_max is not None and rows_max < 1:
             raise ValueRefused(f"rows_max is at least 1, not {rows_max}")
         given = TableValues(rows)
-        refused, resolution = self._check(given, choices, is_atomic=is_atomic)
+        resolution = self._check(given, choices)
         if resolution.times is not None:
             given = TableValues(rows := replace(rows, times=replace(rows.times, values=resolution.times)))
-        points, done = 0, len(refused)
-        for part in rows.blocks(rows_max, left_out=list(refused)):
+        refused: Refused = {}
+        points = done = 0
+        for part in rows.blocks(rows_max):
             refused |= self._rows.insert_blocks([part])
             points += part.points
             done += part.block.rows
@@ -446,9 +444,9 @@ class BaseSession:
         """Call `send` with the timestamp of a single row, whose time `at` was given as `time`, and check nothing."""
         send(at)
 
-    def _check(self, given: GivenRows, choices: WriteChoices, *, is_atomic: bool = False) -> tuple[Refused, Resolution]:
-        """Return the rows of a write that must not be sent, and where the others move. This class checks nothing."""
-        return {}, CLEAN
+    def _check(self, given: GivenRows, choices: WriteChoices) -> Resolution:
+        """Refuse a write, or return where its rows move. This class checks nothing."""
+        return CLEAN
 
     def _note_stored(self, given: GivenRows, refused: Refused, resolution: Resolution) -> None:
         """Take note that the rows of a write are stored, except for the refused ones. This class remembers nothing."""

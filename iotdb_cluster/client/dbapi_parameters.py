@@ -10,14 +10,13 @@ import numpy as np
 from iotdb_cluster.client.base_session import first_words
 from iotdb_cluster.client.encoding.literals import with_parameters
 from iotdb_cluster.client.encoding.plain_values import plain_time
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.session import Session, check_time_units
 from iotdb_cluster.client.tables.given_times import time_of_row
 from iotdb_cluster.client.tables.missing_values import is_missing
 from iotdb_cluster.client.tables.write_checks import check_rows, check_single_rows
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of
-from iotdb_cluster.types.dialect import SqlDialect
 
 
 def bind_parameters(session: Session, operation: str, sets: Iterable[Sequence[object]]) -> list[str]:
@@ -53,8 +52,8 @@ def bind_parameters(session: Session, operation: str, sets: Iterable[Sequence[ob
         number, row = rows[position]
         cells[number][row.time] = int(checked.times.values[position])
         statements[number] = with_parameters(operation, cells[number], rules)
-    is_current = session.dialect == SqlDialect.CURRENT
-    check_rows(checked, zone, session.precision, session.write_choices, refuses_late_times=is_current)
+    check_rows(checked, zone, session.precision, session.write_choices)
+    check_time_units(session, checked.times.numbers)
     return statements
 
 

@@ -14,21 +14,30 @@ from iotdb_cluster.client.encoding.plain_values import plain_time
 from iotdb_cluster.client.tables.given_rows import GivenRows
 from iotdb_cluster.client.tables.given_times import rest_of, time_of_row
 from iotdb_cluster.client.tables.latest_writes import LatestWrites, SentInsert
+from iotdb_cluster.client.tables.local_times import is_skipped
 from iotdb_cluster.client.tables.second_hour import SecondHour, repeated_length
 from iotdb_cluster.client.tables.single_rows import RowValues
+from iotdb_cluster.client.tables.time_units import check_for_old_nodes
 from iotdb_cluster.client.tables.write_checks import (
-    CheckedRows,
     WriteChoices,
     check_rows,
     check_single_rows,
-    may_be_misplaced,
     stored_or_same,
 )
 from iotdb_cluster.collisions.resolving import CLEAN, Resolution
 from iotdb_cluster.collisions.sent_values import RowWrite
+from iotdb_cluster.storage.columns.mistaken_units import LEAST_SUSPECT
+from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.dialect import SqlDialect
 from iotdb_cluster.types.messages.overwrites import moved_rows
 from iotdb_cluster.types.paths import stored_nodes
+
+
+def check_time_units(session: BaseSession, times: Times) -> None:
+    """Refuse times in a wrong unit, unless all nodes do that. Delete when the minimum format is 14."""
+    if not session.nodes_check_time_units:
+        is_current, are_elapsed = session.dialect == SqlDialect.CURRENT, session.write_choices.elapsed_times
+        check_for_old_nodes(times, session.precision, is_current=is_current, are_elapsed=are_elapsed)
 
 
 class Session(BaseSession):
@@ -55,7 +64,7 @@ class Session(BaseSession):
       the system's authorities. `cert_file` and `key_file` are a client certificate. Without any of these, the variables
       `IOTDB_CA_FILE`, `IOTDB_CERT_FILE` and `IOTDB_KEY_FILE` count, unless `tls=False`.
 
-    A write that would lose or misplace rows raises `ValueRefused`, and writes nothing. docs/clients.md lists the cases.
+    A write that would lose or misplace rows raises `ValueRefused`. docs/clients.md lists the cases.
 
     A statement whose result would probably be wrong, such as one with a misspelt name, is refused with advice.
 
@@ -94,9 +103,10 @@ class Session(BaseSession):
         """Check, send and remember a single row. Most rows need no arrays for that."""
         self.warning = None
         zone, precision, given = self._zone, self.precision, plain_time(time)
-        if may_be_misplaced(given, at, zone, precision):
-            checked = check_single_rows([device], [time], lambda _: {}, zone, precision)
-            self._check_rows(checked, choices, is_atomic=True)
+        if isinstance(given, datetime) and is_skipped(given, zone):
+            check_rows(check_single_rows([device], [time], lambda _: {}, zone, precision), zone, precision, choices)
+        if at >= LEAST_SUSPECT and not precision.elapsed_max < at <= precision.latest:
+            check_time_units(self, np.array([at]))
         rest_ns = rest_of(given, precision) if isinstance(given, datetime) else 0
         row = RowWrite(stored_or_same(device), at, rest_ns, stored_nodes(cells.names), cells.values)
         if self._latest.unread:
@@ -109,24 +119,12 @@ class Session(BaseSession):
         if resolution is not CLEAN:
             self._note_moves(resolution)
 
-    def _check(self, given: GivenRows, choices: WriteChoices, *, is_atomic: bool = False) -> tuple[Refused, Resolution]:
+    def _check(self, given: GivenRows, choices: WriteChoices) -> Resolution:
         self.warning = None
-        refused = self._check_rows(given.checked, choices, is_atomic=is_atomic)
+        check_rows(given.checked, self._zone, self.precision, choices)
+        check_time_units(self, given.checked.times.values)
         self._latest.read_inserts()
-        return refused, self._latest.resolve(given.checked, choices, self._zone, self.precision)
-
-    def _check_rows(self, rows: CheckedRows, choices: WriteChoices, *, is_atomic: bool) -> Refused:
-        """Raise `ValueRefused` if a write would lose or misplace rows, and else return the rows that must not be sent.
-
-        In the current dialect, rows after the year 2286 must not be sent. They refuse the whole write if that applies
-        to all rows, or if the write `is_atomic`.
-        """
-        times, precision, is_current = rows.times.values, self.precision, self.dialect == SqlDialect.CURRENT
-        late = np.flatnonzero(times > precision.latest).tolist() if is_current else []
-        if late and (is_atomic or len(late) == len(times)):
-            raise precision.refusal(int(times[late[0]]))
-        check_rows(rows, self._zone, precision, choices, refuses_late_times=is_current)
-        return {row: precision.refusal(int(times[row])) for row in late}
+        return self._latest.resolve(given.checked, choices, self._zone, self.precision)
 
     def _note_stored(self, given: GivenRows, refused: Refused, resolution: Resolution) -> None:
         self._latest.note_stored(given, refused)

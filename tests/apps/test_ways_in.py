@@ -254,19 +254,13 @@ CASES = {
     ),
     "seconds": Case(
         SECONDS,
-        refused("look like seconds since 1970.*on 1970-01-21. Multiply by 1,000"),
-        {
-            "insert_statement line_protocol rest": specified("the request or the cluster states the unit", SECONDS),
-            "mqtt import_csv": stored(TWO_MINUTES),
-        },
+        refused("looks like seconds since 1970.*on 1970-01-21. Multiply it by 1,000"),
+        {"mqtt import_csv": stored(TWO_MINUTES)},
     ),
     "dates that are written as digits": Case(
         DIGITS,
-        refused("look like dates that are written as digits.*on 1976-06-01.*format='%Y%m%d%H%M'"),
-        {
-            "insert_statement line_protocol rest": specified("the request or the cluster states the unit", DIGITS),
-            "mqtt import_csv": stored(TWO_MINUTES),
-        },
+        refused("looks like a date that is written as digits.*on 1976-06-01.*format %Y%m%d%H%M"),
+        {"mqtt import_csv": stored(TWO_MINUTES)},
     ),
     "dates that are written as digits, with seconds": Case(
         [(time * 100, value) for time, value in DIGITS],

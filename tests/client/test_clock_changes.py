@@ -16,6 +16,7 @@ from iotdb_cluster.client.tables import local_times
 from iotdb_cluster.client.tables.given_times import read_single_times
 from iotdb_cluster.client.tables.local_times import RepeatedHours, offset_at, place_local_times
 from iotdb_cluster.client.tables.write_checks import CheckedRows, WriteChoices, check_rows
+from iotdb_cluster.collisions.sent_values import SentValues
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.precision import Precision
 
@@ -160,6 +161,6 @@ def test_daily_rows_get_no_warning_where_the_clocks_skip_midnight(zone, day):
 def test_a_fixed_offset_is_advised_only_if_the_rows_do_not_follow_summer_time(clocks, advice):
     zone = ZoneInfo("Europe/Berlin")
     times = read_single_times([datetime.fromisoformat(f"2024-03-31 {at}") for at in clocks.split()], zone, Precision.MS)
-    rows = CheckedRows(times, ["root.a.b"], None, lambda rows: iter(()))
+    rows = CheckedRows(times, ["root.a.b"], None, lambda rows: SentValues.of_columns([]))
     with pytest.raises(ValueRefused, match=advice):
-        check_rows(rows, zone, Precision.MS, WriteChoices(), refuses_late_times=True)
+        check_rows(rows, zone, Precision.MS, WriteChoices())

@@ -271,5 +271,6 @@ def test_a_recording_that_counts_from_zero_never_stops_in_a_session_that_says_so
         for write in writes:
             with pytest.raises(ValueRefused, match="elapsed_times=True"):
                 write(plain)
+        for write in writes:
             write(recorder)
         assert [1_200_000, *times] == [time for time, _ in plain.query(f"SELECT v FROM {device}")]

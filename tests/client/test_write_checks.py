@@ -1,5 +1,6 @@
 """A write of rows that would be lost or misplaced is refused. `tests/apps/test_ways_in.py` has each method."""
 
+from contextlib import nullcontext
 from datetime import UTC, datetime
 
 import numpy as np
@@ -10,8 +11,9 @@ import pytest
 from iotdb_cluster import Session
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
-from iotdb_cluster.client.tables.time_units import find_other_unit
+from iotdb_cluster.client.tables.time_units import check_for_old_nodes
 from iotdb_cluster.errors import RowsRefused, ValueRefused
+from iotdb_cluster.storage.columns.mistaken_units import UNIT_WORDS
 from iotdb_cluster.types.precision import Precision
 from tests.client.internal import internal
 from tests.client.rig import client_ports
@@ -59,9 +61,9 @@ def rows_of(session, device, names="v"):
         ),
         (
             lambda s: s.insert_tablet("root.a.d", ["v"], ["INT32"], np.array([T, T // 1000]), [[1, 2]]),
-            "1 of 2 rows look like seconds",
+            "looks like seconds",
         ),
-        (lambda s: s.insert_row("root.a.d", T * 10**6, ["v"], [1]), "look like nanoseconds.*Divide by 1,000,000"),
+        (lambda s: s.insert_row("root.a.d", T * 10**6, ["v"], [1]), "looks like nanoseconds"),
         (lambda s: s.insert_row("root.a.d", pd.Timestamp("2025-03-30 02:30"), ["v"], [1]), "do not exist"),
         (
             lambda s: s.insert_tablet(
@@ -73,6 +75,7 @@ def rows_of(session, device, names="v"):
     ],
 )
 def test_a_refused_write_sends_nothing(write, pattern):
+    """The port answers like a node of release 0.13.0, so the client also checks the unit of times."""
     with (
         client_ports(1) as (ports, servers),
         Session([servers[0].address], time_zone="Europe/Berlin", dialect="2020") as session,
@@ -112,7 +115,7 @@ def test_the_remedy_for_dates_that_are_written_as_digits_works(node, device, for
     days = pd.date_range("2024-04-30", periods=3, tz="UTC")
     frame = pd.DataFrame({"time": [int(text[:17]) for text in days.strftime(form)], "v": 1.5})
     with Session([node.client_address], dialect="2020", time_zone="UTC") as session:
-        with pytest.raises(ValueRefused, match=f"3 of 3 rows look like dates.*format='{form}'"):
+        with pytest.raises(ValueRefused, match="3 of 3 rows.*looks like a date that is written as digits"):
             session.insert_tablet(device, frame)
         session.insert_tablet(device, frame.assign(time=pd.to_datetime(frame["time"].astype(str), format=form)))
         assert days.as_unit("ms").asi8.tolist() == [time for time, _ in rows_of(session, device)]
@@ -143,12 +146,45 @@ def test_the_remedies_for_elapsed_times_work(session, device):
         ([1, 2, 3], "ns", None),
         ([0, 10**9, 2 * 10**9], "ms", None),
         ([2_678_400_000, 5_097_600_000, T], "ms", None),
-        ([2**63 - 1], "ms", None),
     ],
 )
-def test_only_numbers_that_are_likely_times_in_another_unit_are_doubted(numbers, cluster, unit):
-    found = find_other_unit(np.array(numbers), Precision(cluster))
-    assert unit == (found and found[0])
+def test_the_client_checks_the_unit_for_nodes_that_do_not(numbers, cluster, unit):
+    with pytest.raises(ValueRefused, match=f"looks like {UNIT_WORDS[unit]}") if unit else nullcontext():
+        check_for_old_nodes(np.array(numbers), Precision(cluster), is_current=False, are_elapsed=False)
+
+
+def test_the_client_leaves_the_unit_to_the_nodes_once_all_have_format_14(session):
+    assert session.nodes_check_time_units
+
+
+def test_only_the_rows_in_a_wrong_unit_are_refused(session, device):
+    with pytest.raises(ValueRefused, match="1 of 2 rows, the first is row 1: .* looks like seconds") as refusal:
+        session.insert_rows([(device, T, ["v"], [0.5]), (device, T // 1000, ["v"], [1.5])])
+    assert [1] == list(refusal.value.errors)
+    assert [(T, 0.5)] == rows_of(session, device)
+
+
+def test_the_points_of_a_series_decide_before_those_of_its_device(session, device):
+    session.insert_rows([(device, 5, ["elapsed"], [0.5]), (device, T, ["v"], [0.5])])
+    with pytest.raises(ValueRefused, match="looks like seconds"):
+        session.insert_row(device, T // 1000, ["v"], [1.5])
+    session.insert_row(device, T // 1000, ["elapsed"], [1.5])
+    session.insert_row(device, T // 1000, ["new"], [2.5])
+    assert [(T // 1000, 1.5, 2.5)] == rows_of(session, device, "elapsed, new")[1:]
+
+
+def test_a_recording_excuses_the_new_devices_whose_times_it_reaches(session, device):
+    rare = (f"{device}.rare", T // 1000, ["v"], [0.5])
+    with pytest.raises(ValueRefused, match="1 of 2 rows"):
+        session.insert_rows([(f"{device}.unset", 0, ["v"], [0.5]), rare])
+    session.insert_rows([*[(f"{device}.rig", at, ["v"], [0.5]) for at in (0, 2 * 10**9)], rare])
+    assert [(T // 1000, 0.5)] == rows_of(session, rare[0])
+
+
+def test_a_date_in_an_insert_is_never_taken_for_another_unit(session, device):
+    session.insert_row(device, T, ["v"], [0.5])
+    session.execute(f"INSERT INTO {device}(time, v) VALUES (1970-01-21T00:00:00Z, 1.5)")
+    assert [(1_728_000_000, 1.5), (T, 0.5)] == rows_of(session, device)
 
 
 def test_the_current_dialect_refuses_a_late_row_and_writes_the_others(session, device):

@@ -3,7 +3,7 @@
 Values keep their types.
 """
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import tzinfo
 from typing import Any
@@ -33,7 +33,7 @@ from iotdb_cluster.collisions.finding import value_keys
 from iotdb_cluster.collisions.sent_values import SentValues
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, Positions, block_of
-from iotdb_cluster.storage.columns.frames import Column, Mask
+from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.mistaken_units import UNITS_NS, is_early
 from iotdb_cluster.storage.columns.values import NATIVE
 from iotdb_cluster.types.block import Block
@@ -81,19 +81,17 @@ class TableRows:
     def _values_in(self, rows: Rows) -> SentValues:
         return values_in(self.arrow, self.kinds, rows)
 
-    def blocks(self, rows_max: int | None, left_out: Collection[int] = ()) -> Iterator[TableBlock]:
-        """Yield blocks of up to about `BLOCK_BYTES` and `rows_max` rows, without the rows at `left_out`."""
+    def blocks(self, rows_max: int | None) -> Iterator[TableBlock]:
+        """Yield blocks of up to about `BLOCK_BYTES` and `rows_max` rows."""
         count = len(self.arrow)
-        is_wanted = np.ones(count, np.bool_)
-        is_wanted[list(left_out)] = False
         fitting = max(1, BLOCK_BYTES * max(1, count) // max(1, self.arrow.nbytes + self.times.values.nbytes))
         rows_max = min(fitting, rows_max or fitting)
         for first in range(0, count, rows_max):
-            if block := self._block(slice(first, first + rows_max), is_wanted):
+            if block := self._block(slice(first, first + rows_max)):
                 yield block
 
-    def _block(self, span: slice, is_wanted: Mask) -> TableBlock | None:
-        """Convert the wanted rows in `span` to a block, sorted by device. Returns None if none of them has a value."""
+    def _block(self, span: slice) -> TableBlock | None:
+        """Convert the rows in `span` to a block, sorted by device. Returns None if none of them has a value."""
         part, paths, places = self.arrow, self.devices, self.device_of[span]
         if len(places) < len(part):
             part = part[span]
@@ -119,7 +117,7 @@ class TableRows:
                     props[key] = properties_of(logical_type, aligned=False)
         ends = np.searchsorted(in_order(places), np.arange(len(paths)), "right").astype(ENDS)
         rows = DeviceRows(tuple(paths), ends, in_order(self.times.values[span]), columns)
-        kept = rows.has_value() & in_order(is_wanted[span])
+        kept = rows.has_value()
         if not kept.any():
             return None
         rows = rows.where(kept)

@@ -1,8 +1,7 @@
-"""Recognises the unit of timestamps that are plain numbers, for both `Session` and the command `import`."""
+"""Recognises the unit of timestamps that are plain numbers."""
 
-from iotdb_cluster.storage.columns.mistaken_units import UNITS_NS
+from iotdb_cluster.storage.columns.mistaken_units import LIKELY_YEARS, suspect_refusal
 from iotdb_cluster.storage.columns.values import Times
-from iotdb_cluster.types.dates.digit_dates import digit_date_format
 from iotdb_cluster.types.precision import Precision
 
 SECONDS = range(10**8, 10**11)
@@ -14,9 +13,6 @@ _MICROSECONDS, _NANOSECONDS = 10**14, 10**17
 In the next coarser unit, they would be after the year 5138.
 """
 
-_LIKELY_END_S = 4_102_444_800
-"""The start of 2100."""
-
 
 def unit_of(number: float) -> str:
     """Guess the unit of a timestamp from its magnitude: milliseconds, unless the year would then be unlikely."""
@@ -27,37 +23,13 @@ def unit_of(number: float) -> str:
     return "us" if abs(number) >= _MICROSECONDS else "ms"
 
 
-def unit_mistaken_for(number: int, cluster: Precision) -> str | None:
-    """Return the unit in which a number is a time from 1973 to 2099.
+def check_for_old_nodes(times: Times, precision: Precision, *, is_current: bool, are_elapsed: bool) -> None:
+    """Raise `ValueRefused` for times in a wrong unit, as a node of format 14 would for a new series.
 
-    Returns None if there is no such unit, or if it is the unit of the cluster.
+    Nodes of release 0.13.0 leave that to the client. Delete when the minimum format is 14.
     """
-    unit = unit_of(number)
-    is_likely = SECONDS.start <= number * UNITS_NS[unit] // 10**9 < _LIKELY_END_S
-    return unit if is_likely and unit != cluster else None
-
-
-def find_digit_dates(numbers: Times) -> str | None:
-    """Return the format of `strptime` if all numbers of a column are dates written as digits, such as 202405011030."""
-    form = digit_date_format(int(numbers[0])) if len(numbers) else None
-    return form if form and all(digit_date_format(int(number)) == form for number in numbers) else None
-
-
-def find_other_unit(numbers: Times, cluster: Precision) -> tuple[str, Times] | None:
-    """Find the numbers of a column that look like timestamps in another unit than the cluster's.
-
-    Returns that unit and these numbers, or None.
-
-    Small numbers may also count from the start of a recording, or belong to a history that begins around 1970. So they
-    only count as a coarser unit if both the least and the greatest of them look like times in another unit. The least
-    one decides which unit is returned.
-    """
-    early_end = SECONDS.start * cluster.per_second
-    if not len(numbers) or (early_end <= int(numbers.min()) and int(numbers.max()) <= cluster.latest):
-        return None
-    for suspects in (numbers[numbers > cluster.latest], numbers[numbers < early_end]):
-        if len(suspects):
-            unit = unit_mistaken_for(int(suspects.min()), cluster)
-            if unit is not None and unit_mistaken_for(int(suspects.max()), cluster) is not None:
-                return unit, suspects
-    return None
+    if (is_current or not are_elapsed) and len(times):
+        precision.check(int(times.max()))
+    early = times[times <= precision.elapsed_max]
+    if not are_elapsed and len(early) and LIKELY_YEARS.suspects(early, precision).all():
+        raise suspect_refusal(int(early[0]), precision, "open the session with elapsed_times=True")

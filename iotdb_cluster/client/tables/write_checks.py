@@ -1,11 +1,12 @@
 """Finds the rows that a write would lose or misplace, before anything is sent, and words the refusal.
 
 All write methods of `Session` describe their rows as `CheckedRows`, so the same input gets the same refusal in each.
+These checks need what a node never receives, such as local times and the digits below the cluster's unit.
 """
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from datetime import datetime, tzinfo
+from datetime import tzinfo
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -15,21 +16,16 @@ from iotdb_cluster.client.tables.given_times import GivenTimes, read_single_time
 from iotdb_cluster.client.tables.local_times import (
     ClockChanges,
     ends_repeated_hour,
-    is_skipped,
     offset_at,
     offset_before_gap,
     zone_that_repeats,
 )
-from iotdb_cluster.client.tables.time_units import find_digit_dates, find_other_unit, unit_mistaken_for
 from iotdb_cluster.collisions.finding import NO_ROWS, rows_that_share_a_time, unit_that_keeps_apart
 from iotdb_cluster.collisions.resolving import Rule, resolve_with
 from iotdb_cluster.collisions.sent_values import RowsWrite, SentValues
 from iotdb_cluster.errors import PathIllegal, ValueRefused
-from iotdb_cluster.storage.columns.mistaken_units import UNIT_WORDS, UNITS_NS
 from iotdb_cluster.storage.columns.numbering import Coded
-from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.dates.datetimes import exact_time_text
-from iotdb_cluster.types.dates.digit_dates import digit_date_format
 from iotdb_cluster.types.messages.overwrites import KEEP_ALL_ADVICE, KEEP_LAST_ADVICE, advice_on_precision
 from iotdb_cluster.types.messages.wording import plural
 from iotdb_cluster.types.paths import series_path, stored_path
@@ -142,18 +138,10 @@ class WriteChoices(NamedTuple):
         return self._replace(keep_last=last, keep_all=every) if last or every else self
 
 
-def check_rows(
-    rows: CheckedRows, zone: tzinfo, precision: Precision, choices: WriteChoices, *, refuses_late_times: bool
-) -> None:
-    """Raise `ValueRefused`, with a line for each way in which these rows would be lost or misplaced.
-
-    With `refuses_late_times`, the unit of times after the year 2286 is not checked, because they are not written.
-    """
-    times = rows.times
-    if refuses_late_times and times.numbers.max(initial=0) > precision.latest:
-        times = replace(times, numbers=times.numbers[times.numbers <= precision.latest])
-    words = _Wording(times, zone, precision)
-    unit = None if choices.elapsed_times else times.doubt or words.digit_dates() or words.other_unit()
+def check_rows(rows: CheckedRows, zone: tzinfo, precision: Precision, choices: WriteChoices) -> None:
+    """Raise `ValueRefused`, with a line for each way in which these rows would be lost or misplaced."""
+    words = _Wording(rows.times, zone, precision)
+    unit = None if choices.elapsed_times else rows.times.doubt
     messages = [
         unit and f"{unit}. If the times count from the start of a recording, open the session with elapsed_times=True",
         words.skipped_times() or words.hour_not_repeated(),
@@ -162,18 +150,6 @@ def check_rows(
     ]
     if any(messages):
         raise ValueRefused("\n".join(filter(None, messages)))
-
-
-def may_be_misplaced(given: object, time: int, zone: tzinfo, precision: Precision) -> bool:
-    """Tell whether the full checks of a write may find fault with the timestamp of a single row.
-
-    This quick test spares most single rows the cost of building arrays.
-    """
-    if time > precision.latest:
-        return True
-    if isinstance(given, datetime):
-        return is_skipped(given, zone)
-    return bool(unit_mistaken_for(time, precision) or digit_date_format(time))
 
 
 def _collisions(rows: CheckedRows, words: _Wording) -> str | None:
@@ -203,29 +179,6 @@ class _Wording:
     times: GivenTimes
     zone: tzinfo
     precision: Precision
-
-    def digit_dates(self) -> str | None:
-        numbers = self.times.numbers
-        form = find_digit_dates(numbers)
-        if form is None:
-            return None
-        return (
-            f"the times of {self._count(len(numbers))} look like dates that are written as digits, but this cluster "
-            f"counts {UNIT_WORDS[self.precision]} since 1970, so they would be stored {self._place(numbers)}. "
-            f"Pass datetimes, as from pandas.to_datetime(numbers.astype(str), format='{form}')"
-        )
-
-    def other_unit(self) -> str | None:
-        found = find_other_unit(self.times.numbers, self.precision)
-        if found is None:
-            return None
-        unit, numbers = found
-        return (
-            f"the times of {self._count(len(numbers))} look like {UNIT_WORDS[unit]} since 1970, but this cluster "
-            f"counts {UNIT_WORDS[self.precision]}, so they would be stored {self._place(numbers)}. "
-            f"{_conversion(unit, self.precision)}, or pass datetimes, as from pandas.to_datetime(numbers, "
-            f"unit='{unit}', utc=True)"
-        )
 
     def skipped_times(self) -> str | None:
         changes = self.times.clock_changes
@@ -305,10 +258,6 @@ class _Wording:
             "device='sensor', prefix=...)"
         )
 
-    def _place(self, numbers: Times) -> str:
-        is_early = numbers[0] <= self.precision.latest
-        return f"on {self._text(int(numbers[0]))[:10]}" if is_early else "centuries ahead, and hide all newer values"
-
     def _count(self, count: int) -> str:
         total = len(self.times.values)
         return f"{count:,} of {total:,} {plural(total, 'row')}"
@@ -327,10 +276,3 @@ def _advice_on_zone(changes: ClockChanges, winter: str) -> str:
         f"If the logger has no summer time, give its zone, as in Session(..., time_zone='{winter}') or "
         f"frame.tz_localize('{winter}'). {_ENDS_OF_INTERVALS}"
     )
-
-
-def _conversion(unit: str, cluster: Precision) -> str:
-    given_ns, wanted_ns = UNITS_NS[unit], UNITS_NS[cluster]
-    if given_ns > wanted_ns:
-        return f"Multiply by {given_ns // wanted_ns:,}"
-    return f"Divide by {wanted_ns // given_ns:,}"

@@ -117,7 +117,9 @@ def recent_in_coarser_units(times: Times, unit_ns: int, now_ns: int) -> dict[int
 
 def suspect_refusal(time: int, cluster: Precision, remedy_for_recordings: str) -> ValueRefused:
     """Return the error for a write with a suspect time."""
-    if unit := LIKELY_YEARS.other_unit(time, cluster):
+    # 2024043009 is also the year 2034 in seconds, but the present in seconds may pass for a date of the 19th century.
+    is_date = str(time).startswith("20") and digit_date_format(time)
+    if not is_date and (unit := LIKELY_YEARS.other_unit(time, cluster)):
         meaning = f"{UNIT_WORDS[unit]} since 1970"
         remedy = f"Multiply it by {UNITS_NS[unit] // cluster.unit_ns:,}"
     else:

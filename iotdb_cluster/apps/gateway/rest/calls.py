@@ -192,7 +192,8 @@ class Rest:
         return JSONResponse(SUCCESS)
 
     def _no_rows(self, session: InternalSession, body: Mapping[str, Any]) -> JsonRows:
-        return JsonRows(session.precision, is_aligned=body.get(self._key("is_aligned")) in (True, "true"))
+        precision = None if session.nodes_check_time_units else session.precision
+        return JsonRows(precision, is_aligned=body.get(self._key("is_aligned")) in (True, "true"))
 
     def _records(self, body: Mapping[str, Any]) -> Iterator[tuple[Any, ...]]:
         lists = ("measurements_list", "data_types_list", "values_list")

@@ -14,7 +14,7 @@ from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.storage.columns.shapes import Shapes
 from iotdb_cluster.types.dates.datetimes import date_number, date_text
 from iotdb_cluster.types.paths import check_device, stored_node, stored_path
-from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 from iotdb_cluster.types.schema import DataType, LogicalType, properties_of
 from iotdb_cluster.types.write_limits import check_field_count
 
@@ -44,7 +44,8 @@ class _Form(NamedTuple):
 class JsonRows:
     """Collects the rows of one REST insert request, and converts their JSON values to the stated types."""
 
-    def __init__(self, precision: Precision, *, is_aligned: bool) -> None:
+    def __init__(self, precision: Precision | None, *, is_aligned: bool) -> None:
+        """With a `precision`, times after the year 2286 are refused. Delete that when the minimum format is 14."""
         self._precision = precision
         self._is_aligned = is_aligned
         self._forms: dict[tuple[Sequence[str], Sequence[str]], _Form] = {}
@@ -64,7 +65,7 @@ class JsonRows:
                 return
             names, kinds, values = zip(*cells, strict=True)
         check_device(device := stored_path(device))
-        self._precision.check(time)
+        self._check_time(time)
         key = tuple(names), tuple(kinds)
         form = self._forms.get(key) or self._forms.setdefault(key, self._form(names, kinds))
         numbers: list[float] = []
@@ -96,7 +97,7 @@ class JsonRows:
         check_device(device := stored_path(device))
         kept_times = times if len(kept) == len(times) else [times[row] for row in kept.tolist()]
         for time in kept_times:
-            self._precision.check(time)
+            self._check_time(time)
         table = np.empty(has_value.shape, np.int64)
         table[has_value] = np.frombuffer(
             b"".join(map(_packed_column, columns, names, kinds, values, strict=False)), np.int64
@@ -109,6 +110,12 @@ class JsonRows:
             shapes, shape_of = Shapes(fields, np.flatnonzero(has_value.T) % len(fields), bounds), np.arange(len(kept))
         devices, numbers, texts = [device] * len(kept), table.T[has_value.T], self._builder.texts
         return MixedRows(devices, np.array(kept_times, np.int64), shapes, shape_of, bounds[:-1], numbers, texts)
+
+    def _check_time(self, time: int) -> None:
+        if not LEAST_TIME <= time <= GREATEST_TIME:
+            raise MalformedInput(f"the timestamp {str(time)[:40]} does not fit in 64 bits")
+        if self._precision is not None:
+            self._precision.check(time)
 
     def _form(self, names: Sequence[str], kinds: Sequence[str]) -> _Form:
         columns = [self._columns.get(pair) or self._new_column(*pair) for pair in zip(names, kinds, strict=True)]
