@@ -14,6 +14,7 @@ from iotdb_cluster.client.admin.status import examine_cluster
 from iotdb_cluster.cluster.controllers.moves.planner import MovePlanner
 from iotdb_cluster.health.changes import NodeState
 from iotdb_cluster.protocol.wire.idl import thrift_directory
+from iotdb_cluster.server.node.cluster_node import ClusterNode
 from tests.nodes.current_client import current_session
 from tests.nodes.recorded_sql import answer_of
 from tests.nodes.rig import new_nodes, one_node, prove, refused, running, wait_for
@@ -72,6 +73,8 @@ def test_without_a_quorum_nothing_is_complete_and_the_problems_are_those_of_stat
         second.stop()
         wait_for(lambda: not any(group.leader for group in first.report().groups), "no group has a leader")
         status = cluster_status(first)
+        with current_session(first) as session:
+            shown = rows_of(session, "SHOW PROBLEMS")
         found = examine_cluster(first.meta_address).problems
 
     assert (False, False) == (status.hasQuorum, status.changesComplete)
@@ -79,7 +82,7 @@ def test_without_a_quorum_nothing_is_complete_and_the_problems_are_those_of_stat
     assert [second.client_address[1]] == [member.clientPort for member in status.nodes if member.state == DOWN]
     expected = [[problem.kind, problem.severity, problem.subject, problem.message] for problem in found]
     assert {"no_quorum", "node_silent"} <= {name for name, *_ in expected}
-    assert without_durations(expected) == without_durations(problems(status))
+    assert without_durations(expected) == without_durations(problems(status)) == without_durations(shown)
 
 
 @pytest.mark.slow
@@ -123,3 +126,32 @@ def test_a_node_is_joining_until_it_has_its_data_and_leaving_until_it_is_gone(tm
         may_move.set()
         wait_for(lambda: cluster_status(old).changesComplete, "the removal is complete")
         assert {old_port: RUNNING} == states(cluster_status(old))
+
+
+def test_show_problems_needs_maintain_and_names_only_what_the_user_may_list(tmp_path):
+    report = ClusterNode.report
+
+    def with_a_problem(node):
+        return replace(report(node), unknown_databases={"root.lab": 1, "root.mill": 1}, unknown_database_count=2)
+
+    def advice_for(user):
+        with current_session(node, username=user, password="password") as session:
+            return " ".join(answer_of(session, "SHOW PROBLEMS"))
+
+    with (
+        patch.object(ClusterNode, "report", with_a_problem),
+        one_node(tmp_path, require_read_schema=True) as node,
+        current_session(node) as root,
+    ):
+        for statement in (
+            "CREATE USER visitor 'password'",
+            "CREATE USER miller 'password'",
+            "GRANT MAINTAIN ON root.** TO USER miller",
+            "GRANT READ_SCHEMA ON root.mill.** TO USER miller",
+        ):
+            assert ["ok"] == answer_of(root, statement)
+        assert "add privilege MAINTAIN" in advice_for("visitor")
+        for_miller, for_root = advice_for("miller"), " ".join(answer_of(root, "SHOW PROBLEMS"))
+    assert '["Name TEXT", "Severity TEXT", "Subject TEXT", "Advice TEXT"] ["database_unknown", "fault"' in for_miller
+    assert (True, False) == ("root.mill" in for_miller, "root.lab" in for_miller)
+    assert (True, True) == ("root.mill" in for_root, "root.lab" in for_root)

@@ -31,6 +31,7 @@ from iotdb_cluster.server.requests.into.select_into import SelectInto
 from iotdb_cluster.server.requests.jobs import show_jobs
 from iotdb_cluster.server.requests.permissions import READ_TIMESERIES, NotPermitted, Permissions
 from iotdb_cluster.server.requests.pipes.statements import show_pipe_losses, show_pipes
+from iotdb_cluster.server.requests.problems import show_problems
 from iotdb_cluster.server.requests.refusals import record_refusals, show_refused_writes
 from iotdb_cluster.server.requests.sessions import Session, Sessions
 from iotdb_cluster.server.requests.statements.accounts import AccountStatements
@@ -65,8 +66,11 @@ _JUDGED_SERIES_MAX = 1_000
 """The most series of a query whose points decide whether a small number in its condition is an elapsed time."""
 
 _INSERT = re.compile(r"\s*insert\b", re.IGNORECASE)
-_STATUS_SUBJECTS = frozenset({"version", "cluster", "datanodes", "available urls"})
-"""The subjects of SHOW with which people and clients find the nodes that still work. They need no privilege."""
+_STATUS_SUBJECTS = frozenset({"version", "cluster", "datanodes", "available urls", "problems"})
+"""The subjects of SHOW with which people and clients find the nodes that still work, and what is wrong.
+
+They work without a quorum.
+"""
 
 
 class QueryInBatch(RequestError):
@@ -256,6 +260,8 @@ class Statements:
             return await show_continuous_queries(self._node, session, context.deadline)
         if statement.what == "continuous query losses":
             return await show_losses(self._node, session, context.deadline)
+        if statement.what == "problems":
+            return await show_problems(self._node, session)
         if statement.what == "refused writes":
             return await show_refused_writes(self._node, session)
         if statement.what in ("pipes", "pipes details"):
