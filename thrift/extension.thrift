@@ -666,6 +666,9 @@ service ClientExtension extends rpc.TSIService {
    */
   void reportRefusal(1: i64 sessionId, 2: list<string> causes, 3: map<string, string> forwarded, 4: i32 code)
 
+  /** Counts the values that a gateway or a subscriber has moved to free timestamps, or could not move, for `status`. */
+  void reportMoves(1: i64 sessionId, 2: i64 count, 3: i64 farthestNs, 4: i64 refused)
+
   /** Whether the session's user has the privilege MAINTAIN, and so may see and stop the queries of all users. */
   bool mayMaintain(1: i64 sessionId)
 

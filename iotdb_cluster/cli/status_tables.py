@@ -96,6 +96,8 @@ def show_notices(status: ClusterStatus, console: Console) -> None:
     if status.expiry_delay_s:
         delay = duration_text(status.expiry_delay_s)
         console.print(f"expiry is {delay} behind the clock, after a shutdown or a jump")
+    if status.moved_values.count:
+        console.print(f"{status.moved_values.text()} since the nodes started", soft_wrap=True)
     if status.zone_verdict is not None:
         console.print(status.zone_verdict, markup=False, soft_wrap=True)
     for node in status.nodes:

@@ -22,6 +22,7 @@ from iotdb_cluster.types.devices import STRONG_READS, DeviceScan, RowChoice
 from iotdb_cluster.types.dialect import ENDS_WITH_PASSWORD, REMOTE_CLIENT
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.status.jobs import JobStatus
+from iotdb_cluster.types.status.moved_values import MovedValues
 from iotdb_cluster.types.status.refused_writes import CAUSE_MAX_CHARACTERS, ONLY_WRITES, REPORTS_REFUSALS
 
 Route = Failover[Login]
@@ -209,6 +210,10 @@ class InternalSession(BaseSession):
         """Add an entry to SHOW REFUSED WRITES. A failure is only logged, so that it cannot hide the refusal itself."""
         shown = [cause[:CAUSE_MAX_CHARACTERS].encode(errors="replace").decode() for cause in causes]
         self._report("reportRefusal", shown, dict(self._forwarded), int(code))
+
+    def report_moves(self, moved: MovedValues) -> None:
+        """Tell a node for `status` that values have moved. A failure is only logged, because the values are stored."""
+        self._report("reportMoves", moved.count, moved.farthest_ns, moved.refused)
 
     def _report(self, method: str, *arguments: object) -> None:
         try:

@@ -95,6 +95,7 @@ CHECKS = (
     Check("link_slow", Severity.WARNING, link_checks.slow),
     Check("disk_low", Severity.WARNING, space_checks.low),
     Check("alias_hidden", Severity.WARNING, series_checks.alias_hidden),
+    Check("series_too_fast", Severity.WARNING, series_checks.too_fast),
     Check("series_near_limit", Severity.WARNING, series_checks.near_limit),
     Check("certificate_expiring", Severity.WARNING, node_checks.certificate_expiring),
     Check("query_results_lost", Severity.WARNING, query_checks.results_lost),

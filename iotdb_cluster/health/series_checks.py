@@ -4,9 +4,12 @@ from collections.abc import Iterator
 from dataclasses import astuple
 from math import ceil
 
-from iotdb_cluster.health.problem import Finding, about_cluster, about_node
+from iotdb_cluster.health.problem import Finding, about_cluster, about_node, duration_text
 from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.messages.overwrites import advice_on_fast_signal
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.status.moved_values import FAR_MOVE_NS, FAR_MOVE_WARNING_S
 from iotdb_cluster.types.status.report import CrowdedPath, SeriesReport
 
 _WARNING_SHARE = 0.5
@@ -93,3 +96,16 @@ def _crowded(crowded: CrowdedPath) -> str:
         difference = f"at level {crowded.level} of their paths"
     place = crowded.text or "a path that 'iotdb-cluster status' names"
     return f"{crowded.series:,} are below {place}, and differ most {difference}."
+
+
+def too_fast(survey: HealthSurvey) -> Iterator[Finding]:
+    for report in survey.reports.values():
+        if report.far_move_age_s is not None and report.far_move_age_s < FAR_MOVE_WARNING_S:
+            advice = advice_on_fast_signal(Precision(report.timestamp_precision or Precision.MS))
+            yield about_node(
+                report.node,
+                f"received colliding values {duration_text(report.far_move_age_s)} ago that had to move by more than "
+                f"{FAR_MOVE_NS // 10**6} ms, or were refused. Since it started, {report.moved_values.text()}. Some "
+                f"series gets more values than this cluster's unit keeps apart. {advice}. This warning ends an hour "
+                "after the last such value.",
+            )

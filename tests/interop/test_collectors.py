@@ -212,6 +212,7 @@ def test_telegraf_delivers_a_backlog_without_times_and_loses_no_value(
         broker.stop()
     for series in range(20):
         assert list(range(500)) == [value for _, value in rows(session, f"SELECT v FROM root.backlog.burst{series}")]
+    assert session.report().moved_values.count > 0
 
 
 COUNTER = """\

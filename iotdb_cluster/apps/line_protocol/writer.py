@@ -17,7 +17,8 @@ from iotdb_cluster.client.calls.row_calls import TagKeysChanged
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
-from iotdb_cluster.errors import PathIllegal, RequestError, RowsRefused, StatusCode, ValueRefused
+from iotdb_cluster.collisions.stored_points import StoredPoints
+from iotdb_cluster.errors import Busy, PathIllegal, RequestError, RowsRefused, StatusCode, ValueRefused
 from iotdb_cluster.storage.columns.blocks import Positions
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.paths import name_of
@@ -188,13 +189,15 @@ class LineWriter:
 
         If the lines of several requests were parsed as one text, `first_lines` has the number of each one's first line.
         """
-        admission = LineAdmission(self.latest, user, session.precision, session.read_stored, first_lines)
+        admission = LineAdmission(self.latest, user, session.precision, partial(_read_stored, session), first_lines)
         outcome.admission = admission
         try:
             yield
         finally:
             admission.finish()
             outcome.admission = None
+        if (moved := admission.moved()) and (outcome.points or moved.refused):
+            session.report_moves(moved)
         for line, name, reason in admission.refusals():
             add_reason(outcome.refused, line, name_of(name), reason)
             outcome.codes.setdefault(line, ValueRefused.code)
@@ -292,6 +295,14 @@ class LineWriter:
         if moved:
             values = replace(values.take(np.array(list(moved))), devices=list(moved.values()))
             self._write_values(session, path, values, [origins[row] for row in moved], batch, outcome)
+
+
+def _read_stored(session: InternalSession, stored: StoredPoints) -> None:
+    """Read the stored points around a collision. Any error is transient, so that the collector keeps its lines."""
+    try:
+        session.read_stored(stored)
+    except RequestError as error:
+        raise Busy(f"values collide, and the stored points around them cannot be read now: {error.message}") from error
 
 
 def _at_times(batch: Batch, times_ns: Times, cluster: Precision) -> Batch:

@@ -40,8 +40,8 @@ class CollisionResolver:
         for row, name, *_ in resolution.refused:
             reason = reason_of_refusal(rule.precision, write.rests_ns.item(row))
             add_reason(remarks.refused, batch.line_numbers[row], name_of(name), reason)
-        if resolution.moved_rows:
-            for row in np.flatnonzero((rows.times != write.times) & (write.rests_ns == 0)).tolist():
+        if resolution.moved_rows and not write.has_rests:
+            for row in np.flatnonzero(rows.times != write.times).tolist():
                 remarks.note(batch.line_numbers[row], About.SAME_TIME, rows.devices[row], _SAME_TIME)
         remarks.moved += moves_of(resolution, rule.precision)
         return replace(batch, rows=rows)

@@ -112,6 +112,8 @@ class ClusterSink:
             stored = self._store(decoded)
         if causes := list(dict.fromkeys(stored.remarks.refused.values())):
             self._session.report_refusal(causes[:_CAUSES_REPORTED])
+        if stored.remarks.moved:
+            self._session.report_moves(stored.remarks.moved)
         return stored
 
     @contextmanager

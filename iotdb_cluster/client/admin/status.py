@@ -17,6 +17,7 @@ from iotdb_cluster.health.zone_checks import survives_zone_loss, verdict
 from iotdb_cluster.health.zone_verdict import zones_in
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Term, address_text
 from iotdb_cluster.types.messages.wording import counted
+from iotdb_cluster.types.status.moved_values import NO_MOVES, MovedValues
 from iotdb_cluster.types.status.report import ComparisonReport, DatabaseReport, MoveReport, Report, group_name
 
 RECENT_REFUSAL_S = 3_600
@@ -174,6 +175,8 @@ class ClusterStatus:
 
     A refused write is not among the `problems`, because one bad line from a collector must not fail a health check.
     """
+    moved_values: MovedValues = NO_MOVES
+    """The values of collectors that have moved to free timestamps since the nodes started."""
     replica_copies: tuple[ReplicaCopyStatus, ...] = ()
     comparisons: dict[NodeId, ComparisonReport | None] = field(default_factory=dict)
     """The latest comparison of replicas in each data group with several voters, by the group's header (its first node).
@@ -382,6 +385,7 @@ def status_of(survey: HealthSurvey) -> ClusterStatus:
         expiry_delay_s=max(0, survey.newest.clock.ahead_ms) // 1_000,
         backup_age_s=_backup_age_s(reports),
         refused_write_age_s=_refused_write_age_s(reports),
+        moved_values=sum([report.moved_values for report in reports], NO_MOVES),
         replica_copies=_replica_copies(reports),
         comparisons=_comparisons(survey),
     )

@@ -252,6 +252,7 @@ SERVICES: dict[str, Any] = {
         'query': (((1, 'request', 'TSExecuteStatementReq', False, None), (2, 'leftMs', 10, False, None)), ((0, 'success', 'QueryAnswer', False, None),)),
         'insertBlocks': (((1, 'request', 'InsertBlocksRequest', False, None),), ((0, 'success', 'InsertBlocksAnswer', False, None),)),
         'reportRefusal': (((1, 'sessionId', 10, False, None), (2, 'causes', ('list', 11), False, None), (3, 'forwarded', ('map', 11, 11), False, None), (4, 'code', 8, False, None)), ()),
+        'reportMoves': (((1, 'sessionId', 10, False, None), (2, 'count', 10, False, None), (3, 'farthestNs', 10, False, None), (4, 'refused', 10, False, None)), ()),
         'mayMaintain': (((1, 'sessionId', 10, False, None),), ((0, 'success', 2, False, None),)),
         'reportJob': (((1, 'sessionId', 10, False, None), (2, 'status', 'JobStatus', False, None)), ((0, 'success', 'TSStatus', False, None),)),
         'tagKeys': (((1, 'sessionId', 10, False, None), (2, 'path', 11, False, None), (3, 'keys', ('list', 11), False, None)), ((0, 'success', 'TagKeysAnswer', False, None),)),

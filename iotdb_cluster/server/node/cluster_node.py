@@ -277,6 +277,8 @@ class ClusterNode:
             has_gateway=self.has_gateway(),
             gateway_url=self.gateway_url(),
             refused_write_age_s=self._refusals.latest_age_s(self.context.clock.wall_ns() // 1_000_000),
+            moved_values=self._refusals.moved,
+            far_move_age_s=self._refusals.far_move_age_s(self.context.clock.wall_ns() // 1_000_000),
         )
 
     def _leaderless_ms(self, header: NodeId | None) -> int | None:

@@ -4,6 +4,7 @@ import re
 import threading
 from typing import NamedTuple
 
+from iotdb_cluster.types.status.moved_values import MovedValues
 from iotdb_cluster.types.status.refused_writes import CAUSE_MAX_CHARACTERS, RefusedWrite
 
 ENTRIES_MAX_COUNT = 500
@@ -51,6 +52,9 @@ class RefusalLog:
         self._guard = threading.Lock()
         self._entries: dict[_Key, RefusedWrite] = {}
         """The entries, in the order of their latest requests."""
+        self.moved = MovedValues()
+        """The values that collectors would have lost, and that have moved to free timestamps, since the start."""
+        self._far_move_at_ms: int | None = None
 
     def add(self, writer: Writer, address: str, causes: list[str], now_ms: int) -> None:
         """Record one refused request. It counts once for each entry, however many of its rows had that cause."""
@@ -76,6 +80,16 @@ class RefusalLog:
             latest = next(reversed(self._entries.values()), None)
         # After the clock has gone back, a request must not count as new until the clock has caught up.
         return None if latest is None else abs(now_ms - latest.last_at_ms) // 1_000
+
+    def add_moves(self, moved: MovedValues, now_ms: int) -> None:
+        with self._guard:
+            self.moved += moved
+            if moved.is_problem:
+                self._far_move_at_ms = now_ms
+
+    def far_move_age_s(self, now_ms: int) -> int | None:
+        """Return the seconds since values last moved too far or could not move, or None if that never happened."""
+        return None if self._far_move_at_ms is None else abs(now_ms - self._far_move_at_ms) // 1_000
 
     def _make_room(self, writer: Writer, address: str) -> None:
         own = [key for key in self._entries if key.address == address and key.writer == writer]

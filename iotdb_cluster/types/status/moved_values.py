@@ -33,3 +33,6 @@ class MovedValues:
     def text(self) -> str:
         moved = f"{counted(self.count, 'value')} moved to free timestamps, by up to {self.farthest_ns / 10**6:,g} ms"
         return f"{moved}, and {self.refused:,} found none" if self.refused else moved
+
+
+NO_MOVES = MovedValues()

@@ -17,6 +17,7 @@ from iotdb_cluster.types.disk import DirectorySize, WaitingSpace
 from iotdb_cluster.types.formats import FORMAT_2
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Term
 from iotdb_cluster.types.replacements import AutomaticReplacement, Replacements, Succession
+from iotdb_cluster.types.status.moved_values import NO_MOVES, MovedValues
 
 CERTIFICATE_DAYS = "certificate_expiry_days"
 RENEWAL_DAYS = "certificate_renewal_days"
@@ -609,6 +610,10 @@ class Report:
 
     Users and causes are left out, because a report needs no login.
     """
+    moved_values: MovedValues = NO_MOVES
+    """The moves that gateways and MQTT subscribers have reported to this node since its start."""
+    far_move_age_s: int | None = None
+    """The time since the last of these reports that `is_problem`."""
     has_gateway: bool | None = None
     """True while the HTTP gateway beside the node serves."""
     gateway_url: str = ""

@@ -6,6 +6,9 @@ import pytest
 
 from iotdb_cluster.apps.gateway.influx import calls
 from iotdb_cluster.apps.line_protocol.joined_bodies import Body
+from iotdb_cluster.client.admin.status import ask_cluster
+from iotdb_cluster.client.internal_session import InternalSession
+from iotdb_cluster.errors import ValueRefused
 from tests.apps.gateway.test_refused_writes import listed
 
 T_MS = 1_709_622_000_000
@@ -44,12 +47,28 @@ def test_a_line_moves_past_a_point_that_the_gateway_has_never_seen(post, stored,
     assert [(0, 1), (1, 9), (2, 2)] == stored()
 
 
-def test_the_values_of_a_fast_signal_are_refused(post, stored, session):
+def test_a_collector_is_asked_to_repeat_its_lines_if_the_stored_points_cannot_be_read(post, stored, monkeypatch):
+    def refuse(session, points):
+        raise ValueRefused("the query was killed")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(InternalSession, "read_stored", refuse)
+        assert [204, 503] == [post("m v=0 @-1").status, post("m v=1 @1", "m v=2 @2").status]
+    assert (204, [(-1, 0), (0, 1), (1, 2)]) == (post("m v=1 @1", "m v=2 @2").status, stored())
+
+
+def test_the_values_of_a_fast_signal_are_refused_and_status_names_a_finer_unit(post, stored, session, node):
+    before = ask_cluster(node.meta_address)
+    assert 204 == post(*[f"other v={number} @{number + 1}" for number in range(101)]).status
+    status = ask_cluster(node.meta_address)
+    assert (before.moved_values.count + 100, before.problems) == (status.moved_values.count, status.problems)
     answer = post(*[f"m v={number} @{number + 1}" for number in range(1_003)])
     assert 400 == answer.status and answer.json["error"].endswith("dropped=2")
     assert "line 1002: field 'v': it collides" in answer.json["error"] and "--precision us" in answer.json["error"]
     assert [(number, number) for number in range(1_001)] == stored()
     assert "more than a second" in str(listed(session))
+    (message,) = [each.message for each in ask_cluster(node.meta_address).problems if each.kind == "series_too_fast"]
+    assert "by up to 1,000 ms, and 2 found none" in message and "--precision us" in message
 
 
 @pytest.mark.parametrize(

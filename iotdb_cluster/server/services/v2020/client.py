@@ -63,6 +63,7 @@ from iotdb_cluster.types.messages.wording import warning_text
 from iotdb_cluster.types.plans import PlanKind
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, TimeseriesSchema
+from iotdb_cluster.types.status.moved_values import MovedValues
 from iotdb_cluster.types.write_limits import check_field_count
 from iotdb_cluster.version import INTERFACE_VERSION
 
@@ -353,6 +354,11 @@ class ClientService(ClientCalls[structs.TSStatus]):
         # Each code becomes a counter, so a caller must not invent codes.
         known = next((each for each in StatusCode if each == code), StatusCode.EXECUTE_STATEMENT_ERROR)
         self._node.context.metrics.refused("ClientExtension", "insertBlocks", known)
+
+    def report_moves(self, session_id: int, count: int, farthest_ns: int, refused: int, session: Session) -> None:
+        """Count the values that a gateway or an MQTT subscriber has moved, for `status` (an extension call)."""
+        moved = MovedValues(max(0, count), min(max(0, farthest_ns), 10**9), max(0, refused))
+        self._node.refusals.add_moves(moved, self._node.context.clock.wall_ns() // 1_000_000)
 
     def may_maintain(self, session_id: int, session: Session) -> bool:
         """Return True if the user may see and stop the queries of others (an extension call for the
