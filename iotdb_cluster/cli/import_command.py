@@ -296,7 +296,8 @@ def _report_verdict(verdict: Verdict, bad_rows: Path | None) -> None:
     if verdict.rounded:
         complain(
             f"the cluster lacks digits of {counted(verdict.rounded, 'point')}, because the types of their series round "
-            "them. For a FLOAT series, run ALTER TIMESERIES ... SET DATA TYPE DOUBLE, and import the files again"
+            "them. For a FLOAT series, run ALTER TIMESERIES ... SET DATA TYPE DOUBLE, and import the files again "
+            "with --overwrite"
         )
     if verdict.missing or verdict.different or verdict.rounded or verdict.bad.count:
         raise typer.Exit(1)

@@ -198,7 +198,7 @@ def test_publish_saves_the_days_of_the_loss_before_it_replaces_them(server):
         assert [1.5, 20.5, 3.5] == published_values("copy/_before_loss")
     assert [1.5, 2.5, 5.5] == published_values(f"copy/{SOURCE}")
     for path in Path("copy/_before_loss").rglob("*.parquet"):
-        server.run("import", path)
+        server.run("import", path, "--overwrite")
     assert POINTS.items() <= points_of(server).items()
     followers.check()
 

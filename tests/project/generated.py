@@ -41,7 +41,7 @@ MEANINGS = {
     ),
     "INVALID_HANDLE_STATUS": None,
     "PATH_ALREADY_EXIST_ERROR": "The path exists (current: also 501, 503, 505, 529).",
-    "PATH_NOT_EXIST_ERROR": "No such series.",
+    "PATH_NOT_EXIST_ERROR": "No such series, or [a name that no device has](sql.md#doubtful-statements).",
     "UNSUPPORTED_FETCH_METADATA_OPERATION_ERROR": None,
     "METADATA_ERROR": "A type or definition contradicts the schema.",
     "OUT_OF_TTL_ERROR": "The point is older than the TTL.",

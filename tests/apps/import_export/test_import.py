@@ -188,7 +188,7 @@ def test_a_dry_run_notices_missing_privileges_expired_rows_and_replaced_points(r
     refused = run(*dry_run, "--user", "visitor", "--password", "long secret")
     assert "lacks the privilege to write root.forecast.d.x" in str(refused.exception)
     assert "x.csv: 2 rows" in refused.stderr
-    done = run(*dry_run)
+    done = run(*dry_run, "--overwrite")
     assert (0, True) == (done.exit_code, "the TTL keeps 1 point of the file from being stored" in done.stdout)
     assert "would replace 1 stored point" in done.stdout
     assert [5] == [row["root.forecast.d.x"] for row in rows(run, "SELECT x FROM root.forecast.d")]
