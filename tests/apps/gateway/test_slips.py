@@ -376,7 +376,7 @@ def test_no_way_in_writes_a_time_in_a_wrong_unit(ways_of_any_unit):
     ways, database = ways_of_any_unit, f"root.slips{next(_numbers)}"
     per_second, seconds = ways.session.precision.per_second, int(WORDS["SECONDS"])
     in_units = [seconds * 10**digits for digits in (0, 3, 6, 9) if 10**digits != per_second]
-    for number, way in enumerate(way for way in ways.for_rows() if "Session.insert" not in way.entrance):
+    for number, way in enumerate(ways.for_rows()):
         device = f"{database}.d{number}"
         # First the series is new. Then it has a point, and the node has prepared its single rows.
         for _ in range(2):
@@ -391,7 +391,7 @@ def test_no_way_in_writes_a_time_in_a_wrong_unit(ways_of_any_unit):
 def test_a_recording_that_counts_from_zero_never_stops(ways_of_any_unit):
     ways, database = ways_of_any_unit, f"root.slips{next(_numbers)}"
     times = [0, int(WORDS["DIGITS"]), 10**8, int(WORDS["SECONDS"])]
-    for number, way in enumerate(way for way in ways.for_rows() if "Session.insert" not in way.entrance):
+    for number, way in enumerate(ways.for_rows()):
         device = f"{database}.d{number}"
         assert "begin it with a point at the time 0" in refusal_of(way, device, times[-1]), way
         for at in times:
