@@ -60,10 +60,10 @@ class QueryScene(MovingScene):
     def queries(self) -> Any:
         return self.leader().node.cluster.state.continuous_queries
 
-    def problems(self) -> list[str]:
-        """The kinds of the problems of continuous queries."""
+    def problems(self, subject: str = "query ") -> list[str]:
+        """The kinds of the problems of continuous queries, or of those whose subject begins otherwise."""
         found = find_problems(HealthSurvey([node.node.report() for node in self.nodes if node.is_alive]))
-        return [problem.kind for problem in found if problem.subject.startswith("query ")]
+        return [problem.kind for problem in found if problem.subject.startswith(subject)]
 
     def come_to_rest(self) -> None:
         """Let the queries catch up, and the next expiry pass."""

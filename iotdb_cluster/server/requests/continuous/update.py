@@ -271,6 +271,7 @@ class WindowUpdate:
 
     async def _remove(self, removals: Sequence[tuple[Target, Times]]) -> None:
         """Delete the stored results of each target at some times, with one range for consecutive results."""
+        await self._remove_copies(removals)
         state = self._node.cluster.ready_state()
         by_database: dict[str, list[DeletedTimes]] = {}
         for target, removed in removals:
@@ -280,6 +281,23 @@ class WindowUpdate:
                 edges[1::2] -= 1
                 spans = SpanList(times[edges].astype(np.int64).tobytes())
                 by_database.setdefault(database, []).append(DeletedTimes(copy.device, (copy.measurement,), spans))
+        for database, deleted in by_database.items():
+            await self._delete_times(database, deleted)
+
+    async def _remove_copies(self, removals: Sequence[tuple[Target, Times]]) -> None:
+        """Delete the same results under the other path of an unfinished rename, which would otherwise keep them.
+
+        The rename may have copied them before their raw points, so no DELETE has named a source of the copies. If such
+        a window has points there, its query computes it again, as it does after any change of its results.
+        """
+        state = self._node.cluster.ready_state()
+        by_database: dict[str, list[DeletedTimes]] = {}
+        for target, removed in removals:
+            for counterpart in state.renames.counterparts_of(target.copy.path) if len(removed) else ():
+                device, name = split_series(counterpart.path)
+                if counterpart.pair.query and (database := state.database_of(device)) is not None:
+                    spans = SpanList.of((time, time) for time in removed.tolist())
+                    by_database.setdefault(database, []).append(DeletedTimes(device, (name,), spans))
         for database, deleted in by_database.items():
             await self._delete_times(database, deleted)
 

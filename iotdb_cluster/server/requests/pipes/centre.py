@@ -14,11 +14,13 @@ import numpy as np
 from iotdb_cluster.cluster.controllers.retention.dependants import dependants_of
 from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAccepted
+from iotdb_cluster.cluster.metagroup.renames import Rename
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import ChangeRunning, PathNotFound, TooManySeries
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.audit import audited
 from iotdb_cluster.server.requests.deleted_times import delete_times
+from iotdb_cluster.server.requests.guarded_deletions import GuardedDeletion
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks
 from iotdb_cluster.server.requests.permissions import CREATE_TIMESERIES, INSERT_TIMESERIES, SET_STORAGE_GROUP
 from iotdb_cluster.server.requests.pipes.call import PipeCall, check_inside, check_namesake
@@ -29,6 +31,7 @@ from iotdb_cluster.server.requests.series_copies import create_copies
 from iotdb_cluster.server.requests.statements.float_constants import find_changed_comparison
 from iotdb_cluster.server.requests.widening import TypeChange, Widening
 from iotdb_cluster.server.requests.writes import Writes
+from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.sql.statements import DeleteData
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.expired_rows import count_expired_points
@@ -176,7 +179,14 @@ async def remove_points(call: PipeCall, sender: Sender, removals: Sequence[Delet
             series[path] = None
     with audited("DeleteByPipe", target, call.session.user, call.session.login.address, list(series)):
         call.permissions.check(DeleteData((target,)))
-        await delete_times(call.node, target, [each._replace(device=target + each.device) for each in removals])
+        deleted = [each._replace(device=target + each.device) for each in removals]
+        async with GuardedDeletion(call.node, list(series), CURRENT, _wait_for_rename).of_points():
+            await delete_times(call.node, target, deleted)
+
+
+def _wait_for_rename(rename: Rename, _: Sequence[str]) -> ChangeRunning:
+    old, new = map(CURRENT.pattern_text, (rename.old, rename.new))
+    return ChangeRunning(f"a DELETE waits until the rename of {old} to {new} at the centre has finished")
 
 
 async def _fenced_state(call: PipeCall, sender: Sender) -> MetaState:

@@ -4,7 +4,7 @@ It runs queries with ALIGN BY DEVICE, so the condition means just what it means 
 from which the statement deletes. A row *matches* if it fulfils the condition, and has a point of a target.
 """
 
-from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, aclosing, closing
 from functools import partial
 from itertools import chain, pairwise
@@ -166,6 +166,29 @@ class MatchingRows:
                         "which is too many for one DELETE: add a condition on the time, or name fewer devices"
                     )
         return [DeletedTimes(device, targets[device], SpanList.of(own)) for device, own in spans.items()]
+
+    async def find_spared(self, targets: Targets, twins: Mapping[str, Collection[str]], span: Span) -> str:
+        """Return a key of `twins` that keeps a target's point at a time at which one of its twins has a matching row.
+
+        The keys and their twins are devices. The result is empty if there is no such device.
+        """
+        devices = sorted({*twins, *chain.from_iterable(twins.values())})
+        parts: dict[str, list[Times]] = {device: [np.empty(0, np.int64)] for device in devices}
+        both = {device: targets[device] for device in devices}
+        async with aclosing(self._times(both, span, self._statement.condition)) as pieces:
+            async for device, times in pieces:
+                parts[device].append(times)
+        matching = {device: np.concatenate(own) for device, own in parts.items()}
+        unmatched = {
+            device: np.setdiff1d(np.concatenate([matching[twin] for twin in own]), matching[device])
+            for device, own in twins.items()
+        }
+        doubtful = {device: targets[device] for device, times in unmatched.items() if len(times)}
+        async with aclosing(self._times(doubtful, span, None)) as pieces:
+            async for device, times in pieces:
+                if np.isin(times, unmatched[device]).any():
+                    return device
+        return ""
 
     async def _join(self, target: Targets, spans: list[Span], times: Times) -> None:
         """Extend the ranges of a device by the `times` of its next matching rows, and join consecutive rows."""

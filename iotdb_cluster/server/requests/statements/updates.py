@@ -19,6 +19,7 @@ from iotdb_cluster.server.requests.pipes.statements import change_pipe
 from iotdb_cluster.server.requests.refusals import record_refusals
 from iotdb_cluster.server.requests.sessions import Session
 from iotdb_cluster.server.requests.statements.accounts import AccountStatements, check_privileges
+from iotdb_cluster.server.requests.statements.beside_renames import guarded
 from iotdb_cluster.server.requests.statements.clock import accept_clock
 from iotdb_cluster.server.requests.statements.continuous_queries import ContinuousQueryChanges, warning_of_dropped_user
 from iotdb_cluster.server.requests.statements.data_types import DataTypeChange
@@ -173,7 +174,8 @@ class UpdateExecutor:
         with self._audit(statement):
             self._permissions.check(statement)
             self._session.note_deletion()
-            await DeleteStatements(self._update).delete_up_to(patterns, last)
+            async with guarded(self._update, statement, "").of_points():
+                await DeleteStatements(self._update).delete_up_to(patterns, last)
 
     async def insert(self, statements: Sequence[sql.InsertRows]) -> list[Outcome]:
         """Write the rows of INSERT statements together, and return an outcome for each.
@@ -195,13 +197,14 @@ class UpdateExecutor:
             case sql.InsertRows():
                 await InsertStatements(update).insert_one(statement)
             case sql.DeleteData():
-                async with update.warning_of_dependants(statement):
+                async with update.warning_of_dependants(statement), guarded(update, statement, self._text).of_points():
                     await DeleteStatements(update).delete_points(statement)
             case sql.DeleteByValue():
-                async with update.warning_of_dependants(statement):
-                    await ValueDelete(update, statement, self._new_context).carry_out()
+                guard = guarded(update, statement, self._text)
+                async with update.warning_of_dependants(statement), guard.of_points() as counterparts:
+                    await ValueDelete(update, statement, self._new_context).carry_out(counterparts)
             case sql.DeleteTimeseries(patterns):
-                async with update.warning_of_dependants(statement):
+                async with update.warning_of_dependants(statement), guarded(update, statement, self._text).of_series():
                     await DeleteStatements(update).delete_series(patterns)
             case sql.DropUnusedTagKeys(patterns):
                 await drop_unused_tag_keys(update, patterns)

@@ -11,21 +11,31 @@ half of the time range is tried by itself. So even an import into the range hold
 All targets of a row lose their points by one entry, so a repeated statement finds just the rows that are left.
 """
 
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import closing
 from functools import partial
 from itertools import groupby, islice
 
-from iotdb_cluster.errors import NO_EFFECT_CODES, ChangeRunning, OutcomeUnknown, RequestError, SlotMoving, TypeChanged
+from iotdb_cluster.errors import (
+    NO_EFFECT_CODES,
+    ChangeRunning,
+    MetadataRefused,
+    OutcomeUnknown,
+    RequestError,
+    SlotMoving,
+    TypeChanged,
+)
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.requests.deleted_times import delete_times
 from iotdb_cluster.server.requests.statements.deletes import DeleteStatements
 from iotdb_cluster.server.requests.statements.matching_rows import DeviceMatches, MatchingRows, Targets
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.server.requests.watches import watching
+from iotdb_cluster.sql.expressions import paths_in
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.sql.statements import DeleteByValue
-from iotdb_cluster.types.paths import series_path
+from iotdb_cluster.types.path_pairs import Counterpart
+from iotdb_cluster.types.paths import series_path, split_series
 from iotdb_cluster.types.span_lists import DeletedTimes
 from iotdb_cluster.types.spans import Span
 
@@ -60,8 +70,11 @@ class ValueDelete:
         """
         self._has_begun = False
 
-    async def carry_out(self) -> None:
-        """Delete the matching rows. After an error, some may be deleted, and the statement can be repeated."""
+    async def carry_out(self, counterparts: Sequence[Counterpart]) -> None:
+        """Delete the matching rows. After an error, some may be deleted, and the statement can be repeated.
+
+        `counterparts` are those of the targets that are being renamed.
+        """
         points = self._statement.points
         deletes = DeleteStatements(self._update)
         if not await deletes.check_times(points):
@@ -74,6 +87,7 @@ class ValueDelete:
         if not matches:
             self._update.warn("no point fulfils the condition, so nothing was deleted")
             return
+        await self._check_copies_match(counterparts, matches)
         self._joins_rows = sum(each.points for each in matches.values()) > RANGES_MAX
         if self._joins_rows:
             await self._times_of(matches)  # This refuses too many ranges before anything is deleted.
@@ -90,6 +104,26 @@ class ValueDelete:
         for doubt in rows.doubts:
             self._update.doubt(doubt)
         return matches
+
+    async def _check_copies_match(self, counterparts: Sequence[Counterpart], matches: Matches) -> None:
+        """Refuse to delete a row of a renamed device if its row under the other path would stay.
+
+        That happens if the condition tests a series that only one of the two devices has, or has so far.
+        """
+        tested = tuple(paths_in(self._statement.condition))
+        twins: dict[str, set[str]] = {}
+        for one in counterparts:
+            device, twin = split_series(one.of)[0], split_series(one.path)[0]
+            # A copy has the value of its original. So if nothing else is tested, the point that stays is no copy.
+            is_safe = len(tested) == 1 and self._targets.get(device) == self._targets.get(twin) == tested
+            if device in matches and twin != device and twin in self._targets and not is_safe:
+                twins.setdefault(twin, set()).add(device)
+        span = _span_of(matches)
+        if twins and (twin_device := await self._read(lambda rows: rows.find_spared(self._targets, twins, span))):
+            raise MetadataRefused(
+                f"nothing was deleted, because {current_path_text(twin_device)} is one side of an unfinished rename, "
+                "and some rows fulfil the condition on only one side. Finish the rename first, or delete by time"
+            )
 
     def _batches(self, matches: Matches) -> Iterator[tuple[str, Matches]]:
         """Divide the devices into sets that share a database and a watch. Those of a dropped database are left out."""

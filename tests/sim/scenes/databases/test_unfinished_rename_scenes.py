@@ -1,0 +1,305 @@
+"""Deletions, pipes and lagging continuous queries beside a rename that is running or was interrupted."""
+
+from contextlib import contextmanager
+from unittest.mock import Mock, patch
+
+import pytest
+
+from iotdb_cluster.cluster.metagroup.renames import HOLD_MS
+from iotdb_cluster.errors import NoLeader, OutcomeUnknown
+from iotdb_cluster.pending import Pending
+from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
+from iotdb_cluster.server.requests.statements.executor import Statements
+from iotdb_cluster.server.requests.watches import DatabaseWatch
+from iotdb_cluster.server.requests.writes import Writes
+from tests.sim.cluster.moving_scene import new_session
+from tests.sim.cluster.query_scene import COARSE, COARSE_MS, FINE, FINE_MS
+from tests.sim.cluster.rename_scene import KILLED, RenameScene, at_call, kill, run_rename
+from tests.sim.cluster.two_sites import TwoSites
+
+OLD, NEW = "root.raw.old", "root.raw.new"
+BAD = -9999
+
+
+def plant(*queries, nodes=1, **settings):
+    """The good values lie in the first minute, and the bad ones in the third."""
+    scene = RenameScene(nodes, **settings)
+    scene.good = dict.fromkeys(range(scene.start, scene.start + COARSE_MS, FINE_MS), 1)
+    scene.write("old", list(scene.good))
+    scene.write("old", [scene.start + 2 * COARSE_MS, scene.start + 2 * COARSE_MS + FINE_MS], BAD)
+    if queries:
+        scene.run(*queries)
+        scene.come_to_rest()
+    return scene
+
+
+def interrupt(scene, old=OLD, new=NEW, call="DELETE", occurrence=1):
+    assert KILLED == run_rename(scene, old, new, before_call=at_call(call, kill, occurrence)).status
+
+
+def unfinished(scene):
+    return [(rename.old, rename.new) for rename in scene.newest_state().renames.unfinished]
+
+
+def statement_for_both(scene, statement):
+    """Run a statement that must be refused and change nothing, and return the one that the refusal proposes."""
+    before = scene.points_below("root")
+    outcome = start(scene, statement)
+    scene.until(lambda: bool(outcome))
+    assert before == scene.points_below("root")
+    return outcome[0].message.partition("Name both paths: ")[2]
+
+
+def start(scene, statement):
+    """Begin a statement, and return the list in which its error or None arrives."""
+    node, session, outcome = scene.nodes[0], new_session(), []
+    parts = node.node.parts()
+    statements = Statements(parts.node, parts.writes, Mock())
+    change = statements.change(session, statement).carry_out(statements.parsed(statement, session))
+    node.run(change, lambda _, error: outcome.append(error))
+    return outcome
+
+
+@contextmanager
+def held_up(owner, method, is_meant=lambda *_: True):
+    """The first call of a method that is meant waits until the yielded function is called."""
+    original, resumed, calls = getattr(owner, method), Pending(), []
+
+    async def waiting(*arguments, **options):
+        if not calls and is_meant(*arguments):
+            calls.append(arguments)
+            await resumed
+        return await original(*arguments, **options)
+
+    with patch.object(owner, method, waiting):
+        yield lambda: resumed.resolve(None)
+    assert calls
+
+
+@contextmanager
+def lagging(scene, duration_ms):
+    compute, resumes_at = ContinuousQueryRun.compute, scene.now + duration_ms
+
+    async def late(run, pending):
+        if scene.now < resumes_at:
+            raise NoLeader("held up")
+        return await compute(run, pending)
+
+    with patch.object(ContinuousQueryRun, "compute", late):
+        yield
+
+
+# -- DELETE
+
+
+@pytest.mark.parametrize(
+    ("pattern", "added"),
+    [
+        (f"{OLD}.s", f"{NEW}.s"),
+        (f"{NEW}.s", f"{OLD}.s"),
+        (f"{OLD}.*", f"{NEW}.*"),
+        (f"{OLD}.**", f"{NEW}.*"),
+        ("root.*.new.s*", f"{OLD}.s*"),
+        (f"{OLD}.level", f"{NEW}.s"),
+    ],
+)
+@pytest.mark.parametrize("condition", [f"s = {BAD}", "time >= CUT"])
+def test_a_delete_of_one_side_is_refused_with_the_statement_for_both(pattern, added, condition):
+    scene = plant()
+    scene.run(f"CREATE TIMESERIES {OLD}.t FLOAT", f"ALTER TIMESERIES {OLD}.s UPSERT ALIAS=level")
+    interrupt(scene)
+    condition = condition.replace("CUT", str(scene.start + COARSE_MS))
+    for_both = statement_for_both(scene, f"DELETE FROM {pattern} WHERE {condition}")
+    assert f"DELETE FROM {added}, {pattern} WHERE {condition}" == for_both
+    scene.sql(for_both)
+    scene.rename(OLD, NEW)
+    assert (scene.good, []) == (scene.points(NEW), unfinished(scene))
+
+
+def test_a_delete_of_a_series_without_a_counterpart_is_ordinary_work():
+    scene = plant()
+    scene.run(f"INSERT INTO {NEW}(time, own) VALUES (1, 1)", f"INSERT INTO {OLD}2(time, s) VALUES (1, 1)")
+    interrupt(scene, call="mergeSchema")
+    for path in (f"{NEW}.own", f"{OLD}2.s", f"{OLD}.s"):
+        assert None is scene.attempt(f"DELETE FROM {path}", scene.nodes[0])
+
+
+@pytest.mark.parametrize("call", ["WATCH", "WRITE", "DELETE"])
+@pytest.mark.parametrize(("old", "new"), [(OLD, NEW), (f"{OLD}.s", f"{OLD}.t"), (OLD, "root.other.new")])
+def test_a_point_that_the_command_has_read_before_a_delete_is_not_copied(call, old, new):
+    scene = plant()
+    new_series = new if new.endswith(".t") else f"{new}.s"
+    delete = at_call(call, lambda: scene.sql(f"DELETE FROM {OLD}.s, {new_series} WHERE s = {BAD}"))
+    scene.rename(old, new, before_call=delete)
+    assert {(new_series[5:], time): 1 for time in scene.good} == scene.points_below("root")
+
+
+def test_a_copy_that_a_node_has_accepted_before_a_delete_is_refused_after_it():
+    scene = plant()
+    with held_up(DatabaseWatch, "send_all", lambda _, plans, *rest: plans[0].device == NEW) as resume:
+
+        def delete_soon():
+            scene.scheduler.after(50_000, lambda: start(scene, f"DELETE FROM root.raw.*.s WHERE s = {BAD}"))
+            scene.scheduler.after(500_000, resume)
+
+        scene.rename(OLD, NEW, before_call=at_call("WRITE", delete_soon))
+    assert scene.good == scene.points(NEW)
+
+
+def test_a_delete_that_a_rename_overtakes_is_not_acknowledged():
+    scene = plant(write_deadline_ms=60_000)
+    with held_up(Writes, "delete_points") as resume:
+        outcome = start(scene, f"DELETE FROM {OLD}.s WHERE time >= {scene.start + COARSE_MS}")
+        scene.run_ms(100)
+        interrupt(scene)
+        resume()
+        scene.until(lambda: bool(outcome))
+    assert isinstance(outcome[0], OutcomeUnknown)
+    assert f"was being renamed to {NEW}" in outcome[0].message
+
+
+def test_the_command_outlasts_the_hold_of_a_delete_that_hangs_and_that_delete_fails():
+    scene = plant(write_deadline_ms=2 * HOLD_MS)
+    interrupt(scene)
+    with held_up(Writes, "delete_points") as resume:
+        outcome = start(scene, f"DELETE FROM root.raw.*.s WHERE time >= {scene.start + COARSE_MS}")
+        began_ms = scene.now
+        scene.run_ms(100)
+        scene.rename(OLD, NEW)
+        assert scene.now - began_ms >= HOLD_MS - 1_000
+        resume()
+        scene.until(lambda: bool(outcome))
+    assert isinstance(outcome[0], OutcomeUnknown)
+
+
+def test_a_row_that_matches_under_only_one_of_its_paths_is_refused():
+    scene = plant()
+    scene.sql(f"INSERT INTO {OLD}(time, ok) VALUES ({scene.start}, 0)")
+    interrupt(scene, f"{OLD}.s", f"{NEW}.s")
+    before = scene.points_below("root")
+    refusal = scene.attempt(f"DELETE FROM {OLD}.s, {NEW}.s WHERE ok = 0", scene.nodes[0])
+    assert "Finish the rename first" in refusal.message
+    assert before == scene.points_below("root")
+
+
+def test_the_remedy_for_values_that_have_come_to_differ_works():
+    scene = plant()
+    interrupt(scene)
+    scene.write("old", [scene.start], 5)
+    scene.sql("DELETE FROM" + scene.refusal(OLD, NEW).split("DELETE FROM")[1].splitlines()[0])
+    scene.rename(OLD, NEW)
+    assert scene.start not in scene.points(NEW)
+
+
+# -- the end of a rename
+
+
+@pytest.mark.parametrize(
+    ("statement", "kept"),
+    [
+        (f"DELETE TIMESERIES {OLD}.**", "root.moved.new"),
+        ("DROP DATABASE root.raw", "root.moved.new"),
+        ("DELETE TIMESERIES root.moved.new.**", OLD),
+        ("DROP DATABASE root.moved", OLD),
+    ],
+)
+def test_deleting_one_side_ends_the_rename_and_keeps_the_other(statement, kept):
+    scene = plant()
+    interrupt(scene, new="root.moved.new")
+    assert ["rename_unfinished"] == scene.problems("rename ")
+    scene.sql(statement)
+    assert ([], []) == (unfinished(scene), scene.problems("rename "))
+    scene.sql(f"DELETE FROM {kept}.s WHERE s = {BAD}")
+    assert scene.good == scene.points(kept)
+
+
+def test_a_running_command_stops_when_its_old_series_are_deleted():
+    scene = plant()
+    delete = at_call("WRITE", lambda: scene.sql(f"DELETE TIMESERIES {OLD}.**"))
+    status, output = run_rename(scene, OLD, NEW, before_call=delete)
+    assert (1, True, []) == (status, "the rename has ended" in output, unfinished(scene)), output
+
+
+def test_a_deleted_new_series_does_not_come_back():
+    scene = plant()
+    scene.sql(f"CREATE TIMESERIES {OLD}.junk FLOAT")
+    interrupt(scene)
+    scene.sql(statement_for_both(scene, f"DELETE TIMESERIES {NEW}.junk"))
+    assert [(OLD, NEW)] == unfinished(scene)
+    scene.rename(OLD, NEW)
+    assert [f"{NEW}.s"] == list(scene.schema())
+
+
+@pytest.mark.parametrize(("old", "new"), [(NEW, OLD), (OLD, "root.raw.third")])
+def test_another_rename_of_one_side_ends_the_rename(old, new):
+    scene = plant()
+    interrupt(scene)
+    scene.rename(old, new)
+    assert [] == unfinished(scene)
+
+
+def test_a_rename_stays_unfinished_through_a_restart():
+    scene = plant(nodes=3, log_keep_entries=1)
+    interrupt(scene)
+    scene.restart_all()
+    scene.settle()
+    assert statement_for_both(scene, f"DELETE FROM {NEW}.s")
+
+
+# -- continuous queries and pipes
+
+
+def check_results(scene):
+    scene.come_to_rest()
+    assert scene.good == scene.points(NEW) == scene.points("root.fine.new")
+    assert {scene.start: len(scene.good)} == scene.points("root.coarse.new")
+    assert [] == [path for path in scene.schema() if ".old." in path]
+
+
+def test_a_rename_waits_for_queries_that_have_yet_to_follow_a_delete():
+    scene = plant(FINE, COARSE)
+    with lagging(scene, 30_000):
+        scene.sql(f"DELETE FROM {OLD}.s WHERE s = {BAD}")
+        scene.rename(OLD, NEW)
+        check_results(scene)
+
+
+@pytest.mark.parametrize(("call", "occurrence"), [("WRITE", 2), ("WRITE", 3), ("DELETE", 1), ("DELETE", 2)])
+def test_a_delete_in_an_unfinished_rename_also_removes_the_copied_results(call, occurrence):
+    """The command has copied the second tier, both tiers or everything, or has also deleted the old raw series."""
+    scene = plant(FINE, COARSE)
+    interrupt(scene, call=call, occurrence=occurrence)
+    with lagging(scene, 10_000):
+        scene.sql(f"DELETE FROM root.raw.*.s WHERE s = {BAD}")
+        scene.rename(OLD, NEW)
+        check_results(scene)
+
+
+def test_a_rename_waits_for_a_pipe_that_has_yet_to_send_a_delete():
+    scene = plant()
+    scene.database = "root.raw"
+    sites = TwoSites(scene)
+    sites.once(deletes=True)
+    scene.sql(f"DELETE FROM {OLD}.s WHERE s = {BAD}")
+    assert "the pipe ulm has yet to follow a DELETE" in scene.refusal(OLD, NEW)
+    assert [] == unfinished(scene)
+    sites.once(deletes=True)
+    scene.rename(OLD, NEW)
+    sites.once(deletes=True)
+    assert 0 == run_rename(sites.centre, "root.ulm.old", "root.ulm.new").status
+    assert scene.points_below("root.raw") == sites.centre.content()
+
+
+def test_a_pipe_waits_with_a_removal_until_the_rename_at_its_centre_has_ended():
+    scene = plant()
+    scene.database = "root.raw"
+    sites = TwoSites(scene)
+    sites.once(deletes=True)
+    scene.rename(OLD, NEW)
+    sites.once(deletes=True)
+    interrupt(sites.centre, "root.ulm.old", "root.ulm.new")
+    scene.sql(f"DELETE FROM {NEW}.s WHERE s = {BAD}")
+    sites.play(iter([10]), deletes=True)
+    assert 0 == run_rename(sites.centre, "root.ulm.old", "root.ulm.new").status
+    sites.once(deletes=True)
+    assert scene.points_below("root.raw") == sites.centre.content()
