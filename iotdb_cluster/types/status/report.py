@@ -239,6 +239,15 @@ class PipeReport:
 
 
 @dataclass(frozen=True, slots=True)
+class RenameReport:
+    """A rename that is running, or was interrupted. Its paths are empty for a user with limited rights."""
+
+    id: int
+    old: str = ""
+    new: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class StartFileReport:
     """A damaged file that the node reads only at its start, such as a log segment. Its path names no database."""
 
@@ -596,6 +605,7 @@ class Report:
     removed_members: tuple[Node, ...] = ()
     """The removed nodes that this one has known as members."""
     failing_processes: tuple[ProcessReport, ...] = ()
+    renames: tuple[RenameReport, ...] = ()
     pipes: tuple[PipeReport, ...] = ()
     overload_refusals: int = 0
     """The requests that this node has refused in its present overload. 0 after ten minutes without one."""
@@ -722,6 +732,7 @@ class Report:
         kept["unavailable_ranges"] = tuple(each.seen(sees) for each in self.unavailable_ranges)
         kept["differences"] = tuple(_named_if_seen(each, sees) for each in self.differences)
         kept["comparisons"] = {header: _named_if_seen(each, sees) for header, each in self.comparisons.items()}
+        kept["renames"] = tuple(RenameReport(rename.id) for rename in self.renames)
         # A message may name any series, also of a database that the user sees only in part.
         queries = tuple(query.without_paths() for query in self.continuous_queries)
         jobs = tuple(job.without_texts() for job in self.jobs)

@@ -29,6 +29,7 @@ from iotdb_cluster.server.node.reports.job_reports import job_reports
 from iotdb_cluster.server.node.reports.move_progress import MoveProgress, MoveTargets
 from iotdb_cluster.server.node.reports.series_report import series_report, series_samples
 from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.system.background_time import Work
 from iotdb_cluster.topology.data_to_move import bytes_to_move
 from iotdb_cluster.topology.hashing import slot_of
@@ -49,6 +50,7 @@ from iotdb_cluster.types.status.report import (
     LinkReport,
     MoveReport,
     QueryReport,
+    RenameReport,
     ReplacementReport,
     Report,
     Sample,
@@ -210,6 +212,10 @@ def _with_meta_log(report: Report, state: MetaState, agreed_time_ns: int) -> Rep
         continuous_queries=query_reports(state, agreed_time_ns),
         jobs=job_reports(state, agreed_time_ns),
         pipes=pipe_reports(state, agreed_time_ns),
+        renames=tuple(
+            RenameReport(rename.id, CURRENT.pattern_text(rename.old), CURRENT.pattern_text(rename.new))
+            for rename in state.renames.unfinished
+        ),
     )
 
 
