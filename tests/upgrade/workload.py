@@ -430,6 +430,23 @@ def interrupted_renames_of_format_13(session, turn, address):
         _seal(calls.state(), f"root.sealed{turn}")
 
 
+def renames_of_format_14(session, turn, address):
+    """An unfinished rename whose points a DELETE has held and released. The earlier renames have ended."""
+    from iotdb_cluster.apps.copying.calls import ClusterCalls
+    from iotdb_cluster.apps.rename.calls import RenameCalls
+    from iotdb_cluster.client.connections.failover import parse_address
+    from iotdb_cluster.client.connections.logins import Account
+    from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest
+    from iotdb_cluster.types.path_pairs import PathPair
+
+    old, new = f"root.renamed.from{turn}", f"root.renamed.to{turn}"
+    session.insert_rows([(device, at, ["v"], [0.5]) for device in (old, new) for at in range(3)])
+    with closing(ClusterCalls([parse_address(address)], Account("root", "root", "UTC"))) as cluster:
+        pairs = (PathPair(f"{old}.*", f"{new}.*"),)
+        RenameCalls(cluster).step(RenameRequest(RenameAction.BEGIN, paths=(old, new), pairs=pairs))
+    session.execute(f"DELETE FROM {old}.v, {new}.v WHERE time = 1")
+
+
 def _seal(state, database):
     """No call of a client seals a database without dropping it, so this sends the plans as a node does."""
     from iotdb_cluster.client.admin.calls import DATA_SERVICE, NodeClient
@@ -502,6 +519,8 @@ if __name__ == "__main__":
                 results_of_format_13(session, turn)
                 renames_of_format_13(session, turn, address)
                 interrupted_renames_of_format_13(session, turn, address)
+            if number >= 14:
+                renames_of_format_14(session, turn, address)
             if number >= 14:
                 deletes_of_format_14(session, turn)
     if number >= 13:
