@@ -1,4 +1,4 @@
-"""Legal requests for each entrance, each of which is extreme in one dimension.
+"""Legal requests for each entrance, each of which is extreme in one or two dimensions.
 
 A *case* builds its request at any size. The work that the request asks for grows at most in proportion to that size, so
 ten times the size should cost at most ten times as much. `test_growth.py` checks that by counting bytes, and
@@ -13,9 +13,10 @@ import numpy as np
 import pyarrow as pa
 
 from iotdb_cluster.client.session import Session
-from tests.extremes import statements, writes
+from tests.extremes import deletions, statements, writes
 from tests.extremes.batches import BEGIN_MS, Batch, Shape
 from tests.extremes.clients import (
+    FINISHED,
     TIMEOUT_S,
     Request,
     Target,
@@ -53,6 +54,9 @@ class Case:
 
 def _load(target: Target, shape: Shape, database: str) -> None:
     """Write decimals, or strings if the shape has their length."""
+    if shape.is_sparse:
+        assert FINISHED == writes.records(Batch(shape, database, seed=0))(target)
+        return
     batch = Batch(replace(shape, string_length=shape.string_length or 1), database, seed=0)
     values = pa.array(batch.values if shape.string_length else np.arange(len(batch.values)) + 0.5)
     count = len(batch.paths)
@@ -269,6 +273,13 @@ def _other_cases() -> Iterator[Case]:
     yield Case("raw query: paths", 190, _raw_query, _fleet)
     yield Case("last query: paths", 2_000, _last_query, _fleet)
     yield Case("deleteData: paths", 2_000, _deletion, _fleet)
+    for then, build in {
+        "reads": deletions.with_reads,
+        "query": deletions.with_query,
+        "pipe": deletions.with_pipe,
+    }.items():
+        for dimension, shape in {"sparse columns": deletions.sparse_device, "devices": deletions.sparse_fleet}.items():
+            yield Case(f"DELETE by value and {then}: {dimension}", 200, build, shape, is_command=then == "pipe")
     yield Case("batch of statements: rows", 1_000, _inserts)
     yield Case("new series: tags", 40_000, _tagged_series)
     yield Case("lines: tag keys", 2_000, _tag_keys)

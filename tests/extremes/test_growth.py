@@ -7,6 +7,7 @@ bytes of Python, NumPy and Arrow, but not those of DuckDB. `python -m bench extr
 import itertools
 import tracemalloc
 from contextlib import contextmanager
+from dataclasses import replace
 from urllib.parse import urlsplit
 
 import pyarrow as pa
@@ -119,6 +120,15 @@ def check_growth(target, case, seed):
 )
 def test_some_requests_of_each_entrance_grow_no_faster_than_their_job(target, name):
     check_growth(target, CASES[name], seed=1)
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.parametrize("follower", ["reads", "query", "pipe"])
+def test_a_delete_costs_its_ranges_plus_its_series(target, follower):
+    """The product of the two shows only at a larger size than that of the other tests."""
+    case = CASES[f"DELETE by value and {follower}: sparse columns"]
+    check_growth(target, replace(case, usual=30 * SIZE_DIVISOR), seed=1)
 
 
 @pytest.mark.slow
