@@ -34,6 +34,7 @@ def test_a_search_finds_the_series_that_each_pattern_matches():
     for device, name in product(DEVICES, ("a", "s")):
         paths = {path for path in PATHS if Pattern.parse(path).matches(f"{device}.{name}")}
         assert paths == {each.path for each in deletions.for_series(f"{device}.{name}")}
+        assert paths <= {each.path for each in deletions.for_devices("root", [device])}
         for path in paths:
             matching[path].add((device, name))
     for path in PATHS:
@@ -85,6 +86,13 @@ def test_deletions_of_all_devices_are_not_listed_again_for_each_device_with_its_
     lookup = deletion_lookup.DeletionLookup(devices, deletions)
     numbers = sum(table.size for table in vars(lookup).values() if isinstance(table, np.ndarray))
     assert len(deletions) <= numbers <= 5 * (len(devices) + len(deletions))
+
+
+def test_a_reader_of_one_device_does_not_get_the_deletions_of_the_whole_fleet():
+    paths = ["root.*.d1", "root.other", *(f"root.sg.d{number}.s" for number in range(100)), "root.sg"]
+    deletions = DeletionList(Deletion(number, path, 0) for number, path in enumerate(paths))
+    found = deletions.for_devices("root.sg", ["root.sg.d1"])
+    assert ["root.*.d1", "root.sg.d1.s", "root.sg"] == [each.path for each in found]
 
 
 def test_a_list_of_time_ranges_is_stored_once_for_all_its_series():

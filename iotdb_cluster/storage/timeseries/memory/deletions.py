@@ -1,6 +1,6 @@
 """Deletions, which are kept until a flush or compaction has dropped the deleted points."""
 
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Collection, Container, Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
 
@@ -112,6 +112,8 @@ class DeletionList:
 
         So a series finds its deletions by the prefixes of its own path.
         """
+        self._by_parent: dict[tuple[str, ...], set[tuple[str, ...]]] = {}
+        """The keys of `_by_prefix`, by all their nodes but the last. So a device finds the deletions of its series."""
         self._count = 0
         self.last = 0
         for deletion in deletions:
@@ -124,7 +126,9 @@ class DeletionList:
         """
         self.last = max(self.last, deletion.number)
         pattern = pattern or Pattern.parse(deletion.path)
-        near = self._by_prefix.setdefault(fixed_nodes(pattern), [])
+        prefix = fixed_nodes(pattern)
+        self._by_parent.setdefault(prefix[:-1], set()).add(prefix)
+        near = self._by_prefix.setdefault(prefix, [])
         self._count -= len(near)
         near[:] = [(own, each) for own, each in near if each.path != deletion.path or not deletion.covers(each)]
         near.append((pattern, deletion))
@@ -137,6 +141,21 @@ class DeletionList:
         nodes, device = nodes_of(path), split_series(path)[0]
         near = (pair for level in range(len(nodes) + 1) for pair in self._by_prefix.get(nodes[:level], ()))
         return tuple([each for pattern, each in near if pattern.matches_nodes(nodes) and not each.spares(device)])
+
+    def for_devices(self, database: str, devices: Collection[str]) -> tuple[Deletion, ...]:
+        """Return the deletions that may affect these devices of a database, and perhaps others, sorted by number.
+
+        One statement may leave a deletion for each device of a fleet. A read of a few devices does not visit them all.
+        """
+        prefixes: Collection[tuple[str, ...]] = self._by_prefix.keys()
+        if len(devices) < len(prefixes):
+            paths = list(map(nodes_of, devices))
+            above = {nodes[:level] for nodes in paths for level in range(len(nodes) + 1)}
+            prefixes = above.union(*(self._by_parent.get(nodes, ()) for nodes in paths))
+        top = nodes_of(database)
+        near = (pair for prefix in prefixes for pair in self._by_prefix.get(prefix, ()))
+        found = [deletion for pattern, deletion in near if pattern.may_match_below(top)]
+        return tuple(sorted(found, key=lambda deletion: deletion.number))
 
     def all(self) -> tuple[Deletion, ...]:
         """All deletions, sorted by number."""
