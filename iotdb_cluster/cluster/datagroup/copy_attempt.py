@@ -255,7 +255,7 @@ class CopyAttempt:
         can, and otherwise writes a note that `status` shows.
         """
         damaged = self._store.health.damaged_paths
-        for path, spans in _new_losses(own, after).items():
+        for path, spans in new_losses(own, after).items():
             intact = [file for file in files if file.database == path and file.directory_path not in damaged]
             if disputed := [span for span in spans if any(_has_times_in(file, [span]) for file in intact)]:
                 self._store.history.disputes.add(path, disputed)
@@ -429,7 +429,7 @@ class CopyAttempt:
         times that the source has lost count even if they stay in use, because a change of nodes would drop them.
         """
         kept = {file.directory_path for file in plan.manifest.files}
-        losses = _new_losses(own, plan.manifest)
+        losses = new_losses(own, plan.manifest)
         damaged = self._store.health.damaged_paths
         for database in (each for each in own.databases if each.path in losses):
             unavailable = [each for each in plan.unavailable if each.database == database.path]
@@ -468,7 +468,7 @@ def _size_of(files: Iterable[DataFile]) -> int:
     return sum(file.size for file in files)
 
 
-def _new_losses(own: Manifest, after: Manifest) -> dict[str, list[MarkedSpan]]:
+def new_losses(own: Manifest, after: Manifest) -> dict[str, list[MarkedSpan]]:
     """Return, for each database in both manifests, the time ranges of the file losses that only `after` records."""
     before = {database.path: database for database in own.databases}
     return {each.path: each.lost_since(before[each.path]) for each in after.databases if each.path in before}

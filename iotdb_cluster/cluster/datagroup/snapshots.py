@@ -13,7 +13,7 @@ from typing import Protocol
 import structlog
 
 from iotdb_cluster.clock import Deadline, OnProgress
-from iotdb_cluster.cluster.datagroup.copy_attempt import CopyAttempt
+from iotdb_cluster.cluster.datagroup.copy_attempt import CopyAttempt, new_losses
 from iotdb_cluster.cluster.datagroup.room import DiskRoom
 from iotdb_cluster.cluster.raft.core import Raft
 from iotdb_cluster.cluster.raft.events import SnapshotSent
@@ -75,6 +75,9 @@ class Member(Protocol):
     def transfer_watch(self, to: NodeId, *, is_snapshot: bool = False) -> OnProgress:
         """Return the progress callback for a call in which this leader sends entries or a snapshot."""
 
+    def check_released_slots(self, context: bytes) -> None:
+        """Raise `Busy` if a snapshot with this `Manifest.context` lacks slots whose data this replica must keep yet."""
+
     def may_copy_in_steps(self, offered: EntryId) -> bool:
         """Tell whether this replica may install a snapshot in steps, and so be incomplete meanwhile. Call it in a
         turn.
@@ -87,6 +90,17 @@ class Member(Protocol):
 def _disputed_ranges(member: Member) -> tuple[DisputedRange, ...]:
     by_database = sorted(member.store.history.disputes.by_database().items())
     return tuple(DisputedRange(path, span.first, span.last) for path, spans in by_database for span in spans)
+
+
+def _flush_last_copies(member: Member, received: Manifest) -> None:
+    """Request a flush and raise `Busy` if a snapshot would discard rows in memory at times that its source has lost.
+
+    A copy protects only files, and this replica may have flushed later than those that have given up their file.
+    """
+    for database, spans in new_losses(member.store.files.manifest, received).items():
+        if member.store.history.has_rows_in_memory(database, spans):
+            member.flush_soon()
+            raise Busy(f"this replica may have the last copy of lost rows of {database}, and must flush them first")
 
 
 def other_members(context: Context, group: GroupId, offer: RemoteHistory) -> list[Helper]:
@@ -347,7 +361,7 @@ class SnapshotReceiver:
         if last_index <= member.raft.commit_index:
             return
         offer = RemoteHistory.of(data, self._context.peers.list_periods)
-        Membership.decode(offer.manifest.context)
+        member.check_released_slots(offer.manifest.context)
         if not self._reserve(member.group):
             raise Busy("another snapshot of this group is being installed")
         self._tidy.discard(member.group)
@@ -388,6 +402,7 @@ class SnapshotReceiver:
 
         while True:
             async with copy.staged(may_take_step) as result:
+                _flush_last_copies(member, result.manifest)
                 installed: Pending[None] = Pending()
                 context.runtime.call_soon(partial(member.begin_install, result.manifest, result.staged, installed))
                 await self._in_time(installed)

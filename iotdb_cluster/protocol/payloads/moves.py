@@ -145,6 +145,12 @@ def install_in(kind: int, body: bytes) -> bool:
     return kind == EntryKind.MOVE_STEP and body[:1] in _INSTALL_BYTES
 
 
+def released_move(kind: int, body: bytes) -> int | None:
+    """Return the number of a slot move if an entry of a data group makes its source drop the data, and else None."""
+    is_release = kind == EntryKind.MOVE_STEP and body[:1] == _STEPS[MoveStep.RELEASE].to_bytes()
+    return int.from_bytes(body[1:9], signed=True) if is_release else None
+
+
 def adoption_payload(adoption: Adoption) -> Payload:
     body = i32(adoption.first) + each(adoption.databases, text) + encode_slots(adoption.slots)
     return Payload(EntryKind.SPREAD, body)

@@ -13,6 +13,7 @@ from iotdb_cluster.cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.cluster.controllers.readiness import Readiness
 from iotdb_cluster.cluster.controllers.repairs.dispute_requests import DisputeRequests
+from iotdb_cluster.cluster.controllers.repairs.last_copies import LastCopies, may_release
 from iotdb_cluster.cluster.controllers.repairs.repair import RepairController
 from iotdb_cluster.cluster.controllers.repairs.start_files import StartFiles
 from iotdb_cluster.cluster.controllers.startup.group_maker import GroupMaker
@@ -74,6 +75,7 @@ class Controllers:
             meta_catch_up=cluster.catch_up,
             install_wanted=self.copies.want_install,
             is_fence_up=lambda: cluster.state.moves.is_fence_up,
+            may_release=lambda store, move: may_release(store, cluster.state, move),
             cluster_format=lambda: cluster.state.format,
             require_format=identity.require_format,
             sender=SnapshotSender(context, offered_files),
@@ -84,7 +86,13 @@ class Controllers:
         self.maker = GroupMaker(context, listener, hooks, bootstrap, store_settings, NodeCaches(store_settings))
         self.start_files = StartFiles(*shared, identity)
         self.repairs = RepairController(
-            context, groups, self.maker, self.start_files, group_client, lambda: self.replicas.post_context()
+            context,
+            groups,
+            self.maker,
+            self.start_files,
+            LastCopies(*shared, group_client),
+            group_client,
+            lambda: self.replicas.post_context(),
         )
         self.membership = OwnMembership(
             context,

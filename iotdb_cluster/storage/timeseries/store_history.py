@@ -6,11 +6,12 @@ have been found to differ.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 
 import numpy as np
 
+from iotdb_cluster.errors import Corruption
 from iotdb_cluster.storage.columns.values import TIME
 from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCache
@@ -20,6 +21,7 @@ from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_o
 from iotdb_cluster.storage.timeseries.history.tested_files import TestedFiles
 from iotdb_cluster.storage.timeseries.history.undecided import UndecidedNotes
 from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
+from iotdb_cluster.storage.timeseries.jobs.leftovers import SEEN_LOSSES_FILE
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock, WaitingRows
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
@@ -27,8 +29,10 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.storage.timeseries.pins import Pin
 from iotdb_cluster.storage.timeseries.read.database import Database
 from iotdb_cluster.storage.timeseries.state import StoreState
+from iotdb_cluster.types.damage import may_exist, read_stored
+from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.precision import GREATEST_TIME
-from iotdb_cluster.types.spans import Span
+from iotdb_cluster.types.spans import Span, SpanLike
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
 RECENT_DELETIONS = 128
@@ -114,6 +118,14 @@ class PresentDatabase:
         return list(zip(firsts, lasts, strict=True))
 
 
+def _stored_ids(disk: Disk, path: str) -> frozenset[bytes]:
+    """Read a file with ids in hex. If it is damaged, the work that it records is simply done again."""
+    with suppress(Corruption, ValueError):
+        if may_exist(disk, path):
+            return frozenset(map(bytes.fromhex, read_stored(disk, path).decode().split()))
+    return frozenset()
+
+
 class StoreHistory:
     """Provides a store's periods, their checksums, and the time ranges in which other replicas differ from it.
 
@@ -140,10 +152,24 @@ class StoreHistory:
         A copy may link such a file instead of fetching it only if it has passed.
         """
         self._copies: list[object] = []
+        self.seen_losses = _stored_ids(place.disk, f"{place.directory}/{SEEN_LOSSES_FILE}")
+        """The ids of other replicas' lost files for which this store's files of the same times were kept aside."""
 
     @property
     def directory(self) -> str:
         return self._place.directory
+
+    def note_seen_loss(self, loss_id: bytes) -> None:
+        """Add an id to `seen_losses`, durably. Only one thread may call this."""
+        seen = self.seen_losses | {loss_id}
+        lines = "".join(f"{each.hex()}\n" for each in sorted(seen))
+        self._place.disk.write_durably(f"{self.directory}/{SEEN_LOSSES_FILE}", lines.encode())
+        self.seen_losses = seen
+
+    def has_rows_in_memory(self, database: str, spans: Iterable[SpanLike]) -> bool:
+        """Tell whether a database may have rows in one of these time ranges that are in no file yet."""
+        present = self.present(database)
+        return present is not None and any(present.has_rows_in_memory(span.first, span.last) for span in spans)
 
     def checksums_of(self, database: str, widened: WidenedSeries) -> PeriodChecksums:
         return PeriodChecksums(self._place, self.cache, database, widened)

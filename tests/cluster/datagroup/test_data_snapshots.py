@@ -48,6 +48,7 @@ class Follower:
             raft=SimpleNamespace(commit_index=1),
             room=SimpleNamespace(bytes_for_smaller_snapshot=lambda: 0),
             is_closed=False,
+            check_released_slots=lambda context: None,
             begin_install=lambda manifest, staged, installed: installed.fail(Busy("the store is being flushed")),
         )
 

@@ -8,6 +8,7 @@ from collections.abc import Callable
 import structlog
 
 from iotdb_cluster.cluster.controllers.members.replica_check import ReplicaCheck
+from iotdb_cluster.cluster.controllers.repairs.last_copies import unseen_losses
 from iotdb_cluster.cluster.controllers.startup.group_maker import GroupMaker
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
@@ -200,7 +201,7 @@ class ReplicaController:
         witnesses = [node.identifier for node in roster.nodes] if record is None else record.members
         if not self._replica_check.allows(member, witnesses, has_ended=record is None):
             return False
-        if not member.store.ordering.stop():
+        if unseen_losses(member.store, self._cluster.state) or not member.store.ordering.stop():
             return False
         self._drop(member)
         return True

@@ -32,6 +32,7 @@ from iotdb_cluster.cluster.controllers.repairs.file_checks import (
 from iotdb_cluster.cluster.controllers.repairs.file_rebuilds import FileRebuilds
 from iotdb_cluster.cluster.controllers.repairs.history_checks import HistoryChecks
 from iotdb_cluster.cluster.controllers.repairs.incomplete_replicas import IncompleteReplicas
+from iotdb_cluster.cluster.controllers.repairs.last_copies import LastCopies
 from iotdb_cluster.cluster.controllers.repairs.range_offers import RangeOfferMaker, RangeOffers
 from iotdb_cluster.cluster.controllers.repairs.range_search import RangeSearch
 from iotdb_cluster.cluster.controllers.repairs.start_files import StartFiles
@@ -159,6 +160,7 @@ class RepairController:
         groups: DataGroups,
         maker: GroupMaker,
         start_files: StartFiles,
+        last_copies: LastCopies,
         group_client: GroupClient,
         post_context: Callable[[], None],
     ) -> None:
@@ -170,6 +172,7 @@ class RepairController:
         self._groups = groups
         self._maker = maker
         self._start_files = start_files
+        self._last_copies = last_copies
         self._group_client = group_client
         self.history = HistoryChecks(context, groups)
         self._incomplete = IncompleteReplicas(context, groups, maker.hooks.receiver)
@@ -227,6 +230,7 @@ class RepairController:
                 start_files_at_ms = clock.now_ms()
             await self._start_files.rewrite()
             await self._incomplete.complete()
+            await self._last_copies.step()
             await self._look_for_damage(end)
             await self._report_replaced_ranges()
             await self._follow_choices()

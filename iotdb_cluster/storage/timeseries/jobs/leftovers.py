@@ -19,7 +19,18 @@ CHECKSUMS_FILE = "checksums"
 DISPUTES_FILE = "disputes"
 """The name of the file with the time ranges in which replicas differ; see `history/disputes.py`."""
 
-_FIXED_NAMES = (MANIFEST_FILE, CHECKSUMS_FILE, DISPUTES_FILE, STAGED_DIRECTORY, MOVES_DIRECTORY, SUMMARIES_DIRECTORY)
+SEEN_LOSSES_FILE = "seen_losses"
+"""The name of the file with the ids of other replicas' lost files that a store has dealt with, in hex, one per line."""
+
+_FIXED_NAMES = (
+    MANIFEST_FILE,
+    CHECKSUMS_FILE,
+    DISPUTES_FILE,
+    SEEN_LOSSES_FILE,
+    STAGED_DIRECTORY,
+    MOVES_DIRECTORY,
+    SUMMARIES_DIRECTORY,
+)
 
 
 def remove_leftovers(disk: Disk, directory: str, manifest: Manifest, more: Iterable[str] = ()) -> None:

@@ -1,11 +1,19 @@
 """After `check --give-up`, damaged replicas follow the one that gave up its file, and intact rows are not lost."""
 
+from unittest.mock import AsyncMock, patch
+
 import pytest
 
+from iotdb_cluster.cluster.controllers.repairs import history_checks
+from iotdb_cluster.cluster.controllers.repairs.last_copies import LastCopies
 from iotdb_cluster.cluster.datagroup.flushing import Flusher
+from iotdb_cluster.cluster.metagroup.member import plan_of
+from iotdb_cluster.protocol.payloads.moves import intend_payload
 from iotdb_cluster.storage.timeseries.jobs.check import set_aside
+from iotdb_cluster.topology.hashing import slot_of
+from iotdb_cluster.types.identity import META_GROUP
 from tests.sim.cluster.disputes import shown_differences, take_side
-from tests.sim.cluster.history_scene import DAY_MS, DEVICES
+from tests.sim.cluster.history_scene import DATABASE, DAY_MS, DEVICES, HistoryScene
 from tests.sim.scenes.membership.test_health_scenes import Operator
 from tests.sim.scenes.storage.test_dispute_scenes import PatientCalls, has_files_aside
 from tests.sim.scenes.storage.test_range_scenes import (
@@ -70,6 +78,99 @@ def test_a_replica_that_returns_by_a_snapshot_keeps_the_rows_that_the_others_hav
     assert [identifier] == [node for node, value in values.items() if value is not None]
     take_side(calls, identifier)
     scene.compare_all_replicas()
+
+
+def with_rows_on_one_absent_node(*, has_flushed=True, is_cut_off=False, **knobs):
+    """The other two nodes have given up their file with these rows. Returns the scene and the absent node."""
+    scene = HistoryScene(**knobs).boot()
+    scene.watch.is_on = False
+    scene.may_replicas_differ = True
+    *survivors, absent = scene.nodes
+    scene.days = 2
+    scene.write(DEVICES[0], [DAY_MS])
+    scene.sql("FLUSH")
+    scene.settle()
+    scene.write(DEVICES[0], [0, 10, 20])
+    if has_flushed:
+        scene.sql("FLUSH")
+    scene.run_ms(1_000)
+    assert has_flushed == any(file.min_time == 0 for file in replica_at(scene, absent).store.files.data_files())
+    if is_cut_off:
+        scene.cut_off(absent)
+    else:
+        absent.crash(power_loss=False)
+    scene.run_ms(3_000)
+    for node in survivors:
+        replica_at(scene, node).flush_soon()
+    scene.run_ms(1_000)
+    paths = [damage(scene, node, 0) for node in survivors]
+    give_up(scene, survivors[0], paths[0])
+    scene.until(lambda: are_undamaged(survivors))
+    return scene, absent
+
+
+def files_aside(node):
+    return [path for path in node.disk.files() if path.startswith("damaged/") and f"/{DATABASE}/" in path]
+
+
+def wait_until_status_shows_the_difference(scene):
+    Operator(scene).watch_until(lambda found: any(kind == "replicas_differ" for kind, _ in found))
+
+
+@pytest.mark.parametrize("has_flushed", [True, pytest.param(False, marks=pytest.mark.long)])
+def test_a_replica_that_returns_by_the_log_keeps_the_given_up_rows_aside_once(has_flushed, monkeypatch):
+    # The simulator's nodes compare their replicas seconds after a start, but real ones only after a quarter of an hour.
+    monkeypatch.setattr(history_checks, "FIRST_COMPARISON_MS", 900_000)
+    scene, absent = with_rows_on_one_absent_node(has_flushed=has_flushed, log_keep_entries=1_000)
+    scene.write_days(1)
+    with scene.counting_reads() as served:
+        absent.start()
+        wait_until_status_shows_the_difference(scene)
+    assert not served.bytes
+    assert files_aside(absent)
+
+    with patch.object(LastCopies, "_protect", AsyncMock()) as protect:
+        absent.crash(power_loss=False)
+        absent.start()
+        scene.run_ms(6_000)
+    protect.assert_not_called()
+
+
+@pytest.mark.long
+def test_a_snapshot_does_not_discard_given_up_rows_that_a_replica_has_only_in_memory():
+    scene, absent = with_rows_on_one_absent_node(has_flushed=False, is_cut_off=True, log_keep_entries=8)
+    for _ in range(2):
+        scene.write_until_the_log_is_dropped()
+    # The snapshot may come before the node has heard of the loss from the meta group.
+    with patch.object(LastCopies, "step", AsyncMock()), scene.counting_reads() as served:
+        scene.network.heal()
+        Operator(scene).watch_until(lambda found: any(kind == "dispute_undecided" for kind, _ in found))
+    assert served.bytes
+    assert files_aside(absent)
+
+
+def move_the_database(scene, node):
+    source, parts = scene.owner(DATABASE), node.node.parts().node
+    target = next(group for group in scene.data_groups() if group != source)
+    intent = plan_of(intend_payload(source, target, [slot_of(DATABASE)]))
+    node.run(parts.group_client.one(META_GROUP, intent, parts.context.write_deadline()), lambda *_: None)
+    scene.until(lambda: not scene.member(node, source).store.schema.has_database(DATABASE))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kept_entries", [1_000, 4], ids=["log", "snapshot"])
+def test_a_replica_keeps_the_given_up_rows_aside_although_their_database_has_moved(kept_entries):
+    scene, absent = with_rows_on_one_absent_node(log_keep_entries=kept_entries)
+    group = scene.owner(DATABASE)
+    scene.write_until_the_log_is_dropped()
+    move_the_database(scene, scene.nodes[0])
+    # The data group may reach the node long before the meta group does.
+    with patch.object(LastCopies, "step", AsyncMock()):
+        absent.start()
+        scene.run_ms(3_000)
+    behind = scene.member(scene.nodes[0], group).applied
+    scene.until(lambda: scene.member(absent, group).applied >= behind)
+    assert files_aside(absent)
 
 
 @pytest.mark.long
