@@ -14,6 +14,7 @@ from tests.sim.bugs.cluster.move_bugs import BLOCK_BUG, DISCARD_BUG, PREPARED_RO
 from tests.sim.bugs.cluster.move_bugs import BUGS as MOVE_BUGS
 from tests.sim.bugs.cluster.old_copy_bugs import BUGS as OLD_COPY_BUGS
 from tests.sim.bugs.cluster.old_copy_bugs import ROLLBACK_BUGS
+from tests.sim.bugs.cluster.overlap_bugs import BUGS as OVERLAP_BUGS
 from tests.sim.bugs.cluster.progress_bugs import BUGS as PROGRESS_BUGS
 from tests.sim.bugs.cluster.read_bugs import BUGS as READ_BUGS
 from tests.sim.bugs.cluster.replacement_bugs import EXTRA_VOTE_BUG, MISSING_VOTE_BUG
@@ -34,6 +35,7 @@ from tests.sim.cluster.spread_scene import fault_of_old_tables
 from tests.sim.cluster.spreading import MoveCrashWorld, SpreadWorld
 from tests.sim.cluster.world import run_seed
 from tests.sim.group.run import GroupRun
+from tests.sim.overlaps.story import fault_of_overlaps
 from tests.sim.stories.run import fault_of_story
 
 OUTDATED = ("has no attribute", "unexpected keyword argument", "positional argument", "is not defined")
@@ -107,6 +109,8 @@ def all_hunts() -> Iterator[partial[Hunt]]:
     """The search for each mistake, those that take longest first."""
     for bug in STORY_BUGS:
         yield partial(hunt, bug, fault_of_story)
+    for bug in OVERLAP_BUGS:
+        yield partial(hunt, bug, fault_of_overlaps)
     for bug in sorted(CLUSTER_BUGS, key=lambda bug: -bug.budget):
         yield partial(hunt, bug, cluster_fault)
     for bug in PROGRESS_BUGS:

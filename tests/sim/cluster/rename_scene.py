@@ -33,6 +33,10 @@ class Outcome(NamedTuple):
 KILLED = -9
 
 
+def name_of_call(method, arguments):
+    return decode_message(RenameRequest, arguments[1]).action.name if method == "renameStep" else method
+
+
 def run_rename(scene, old, new, *, before_call: Callable[[str], None] = lambda call: None, user="root", **options):
     """Run the command. `before_call` gets the name of each call, or of its action, and may raise `Killed`."""
 
@@ -47,7 +51,7 @@ def run_rename(scene, old, new, *, before_call: Callable[[str], None] = lambda c
         yield Calls(addresses, Account(user, password, "UTC", SqlDialect.V2020, tls=None, configuration=strong))
 
     def exchange(client, method, arguments, timeout_ms):
-        before_call(decode_message(RenameRequest, arguments[1]).action.name if method == "renameStep" else method)
+        before_call(name_of_call(method, arguments))
         return plain_exchange(client, method, arguments, timeout_ms)
 
     plain_exchange, output = SimulatedClient.exchange, io.StringIO()
