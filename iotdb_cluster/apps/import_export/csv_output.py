@@ -14,6 +14,9 @@ from iotdb_cluster.apps.import_export.guard import guarded_tables
 from iotdb_cluster.client.encoding.time_texts import time_texts
 from iotdb_cluster.types.helpers.sizes import KIB, MIB
 
+OFFSET_HEADING = "UTC offset"
+"""The column in which a download of the console has the offset of each local time, as in `UTC+01:00`."""
+
 SLICE_BYTES = 2 * MIB
 _SLICE_BYTES_PER_COLUMN = 256 * KIB
 """Each slice costs time for each column, so those of a wide table are larger."""

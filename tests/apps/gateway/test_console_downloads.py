@@ -123,7 +123,7 @@ def test_downloads_equal_the_written_points_around_changes_of_the_clocks(
         rows = downloaded(page)
         found = [(time_of(row), *(float(cell) for cell in row[2:] if cell)) for row in rows]
 
-        assert [f"{datetime.fromtimestamp(at // 1_000, ZoneInfo(zone)):%FT%T}" for at, *_ in found] == [
+        assert [f"{datetime.fromtimestamp(at // 1_000, ZoneInfo(zone)):%F %T}" for at, *_ in found] == [
             row[0][:19] for row in rows
         ]
         if interval is None:

@@ -139,3 +139,8 @@ def test_blanks_around_a_name_do_not_hide_the_device_column(read):
     rows = ["10:00,north,1", "10:00,south,2", "10:10, north ,3", "10:10,south,4"]
     store = read("time,hall,temp\n" + "".join(f"2024-03-14 {row}\n" for row in rows))
     assert {"north.temp": [1, 3], "south.temp": [2, 4]} == store.values
+
+
+def test_the_offsets_in_a_download_of_the_console_are_no_series(read):
+    store = read('"time","UTC offset","level"\n"2024-03-14 11:00:00.000","UTC+01:00",1.5\n')
+    assert {"level": {ms("2024-03-14 10:00")[0]: 1.5}} == store.points

@@ -2,24 +2,26 @@
 
 A spreadsheet takes a time with an offset for a string, but without its offset a time is ambiguous. So the cells have
 local times, and the offset has a column of its own, after the first column of times. A time in another column keeps its
-offset only if it differs from that of the row.
+offset only if it differs from that of the row. Some spreadsheets also need a space in place of the `T` of ISO 8601.
 """
 
 import codecs
+import re
 from collections.abc import Iterator, Sequence
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from iotdb_cluster.apps.gateway.result_formats import BLOB, DATE, tables_of
-from iotdb_cluster.apps.import_export.csv_output import csv_of
+from iotdb_cluster.apps.import_export.csv_output import OFFSET_HEADING, csv_of
 from iotdb_cluster.client.encoding.time_texts import time_texts
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.types.dates.time_zones import normalised
 from iotdb_cluster.types.paths import ROOT
 
-OFFSET_HEADING = "UTC offset"
 _OFFSET = r"(?P<offset>Z|[+-]\d\d:\d\d)$"
+_LAST_VALUE = re.compile(rb',"([-+.\w]+)",("(?:INT32|INT64|FLOAT|DOUBLE|BOOLEAN)"\n)')
+"""Matches the end of a row of SELECT LAST whose value is no string. That query returns all values as strings."""
 
 
 def download_of(session: InternalSession, sql: str) -> Iterator[bytes]:
@@ -41,7 +43,9 @@ def download_of(session: InternalSession, sql: str) -> Iterator[bytes]:
             ]
             return pa.table(columns, names=headings)
 
-        yield from spreadsheet_csv(with_texts(schema.empty_table()).schema, map(with_texts, tables), places)
+        is_last = headings[-2:] == ["Value", "DataType"]
+        for part in spreadsheet_csv(with_texts(schema.empty_table()).schema, map(with_texts, tables), places):
+            yield _LAST_VALUE.sub(rb",\1,\2", part) if is_last else part
 
 
 def _heading_of(name: str, type_name: str) -> str:
@@ -66,7 +70,7 @@ def _with_local_times(table: pa.Table, places: Sequence[int]) -> pa.Table:
         times = table[place]
         has_offset_of_row = pc.equal(_offsets_of(times), offsets).fill_null(False)
         local = pc.if_else(has_offset_of_row, pc.replace_substring_regex(times, _OFFSET, ""), times)
-        table = table.set_column(place, table.column_names[place], local)
+        table = table.set_column(place, table.column_names[place], pc.replace_substring(local, "T", " "))
     # A spreadsheet would take `+01:00` alone for a formula.
     zones = pc.binary_join_element_wise("UTC", pc.replace_substring(offsets, "Z", "+00:00"), "")
     return table.add_column(places[0] + 1, OFFSET_HEADING, zones)

@@ -3,7 +3,7 @@
 
 import { isAbort, request, run, toNs, user } from "./api.js";
 import { problemList } from "./cluster.js";
-import { ago, counted, duration, failed, h, isoTime, loading, number, time } from "./dom.js";
+import { ago, counted, duration, failed, h, isoTime, loading, number, replaceKeepingSelection, time } from "./dom.js";
 import { backticked } from "./paths.js";
 import { listing, rowCount } from "./table.js";
 
@@ -43,7 +43,7 @@ export function adminPage(place, signal) {
     const context = { signal, privileges, cluster: request("GET", "/api/cluster", { signal }) };
     await Promise.all(Object.entries(SECTIONS).map(async ([name, [, load]]) => {
       const content = await load(context).catch(explained);
-      bodies[name].replaceChildren(...[content].flat().filter(Boolean));
+      replaceKeepingSelection(bodies[name], ...[content].flat().filter(Boolean));
     }));
     if (signal.aborted) return;
     updated.textContent = `as of ${new Date().toLocaleTimeString("en-GB")}`;

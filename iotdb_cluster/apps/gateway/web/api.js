@@ -56,9 +56,11 @@ async function send(method, path, { parameters, body, dialect = "current", signa
   const headers = { Authorization: `Basic ${sentAccount}`, Accept: "application/json", "Time-Zone": ZONE, Sql: dialect };
   const isJson = body?.constructor === Object;
   if (isJson) headers["Content-Type"] = "application/json";
+  // A browser has only six connections to a server. The state of the cluster must not queue behind statements.
+  const priority = path === "/api/sql" ? "low" : "high";
   let response;
   try {
-    response = await fetch(parameters ? `.${path}?${new URLSearchParams(parameters)}` : `.${path}`, { method, headers, signal, keepalive, body: isJson ? JSON.stringify(body) : body });
+    response = await fetch(parameters ? `.${path}?${new URLSearchParams(parameters)}` : `.${path}`, { method, headers, signal, keepalive, priority, body: isJson ? JSON.stringify(body) : body });
   } catch (error) {
     if (isAbort(error)) throw error;
     throw new RequestError(0, { message: "The gateway does not respond." });

@@ -7,7 +7,7 @@ import { clusterPage, watchCluster } from "./cluster.js";
 import { dataPage } from "./data.js";
 import { h, icon, loading } from "./dom.js";
 import { forgetImport, importPage, mayStopImport } from "./import.js";
-import { sqlPage } from "./sql.js";
+import { forgetScript, mayStopScript, sqlPage } from "./sql.js";
 import { closeStorage, isStorageOpen, openStorage } from "./storage.js";
 import { forgetTree } from "./tree.js";
 
@@ -75,13 +75,14 @@ async function enter(name, password) {
 // Shows the login form. Another user may log in next, so the tab keeps nothing in view.
 function leave(reason = "") {
   const stopped = forgetImport() ? "An import has stopped before the end of its file. Import the file again to add the rest." : "";
+  const stoppedScript = forgetScript();
   forgetTree();
   logOut();
-  showLogin(`${reason} ${stopped}`.trim());
+  showLogin([reason, stopped, stoppedScript].filter(Boolean).join(" "));
 }
 
 function logOutOfAllTabs() {
-  if (!mayStopImport()) return;
+  if (!mayStopImport() || !mayStopScript()) return;
   closeStorage(localStorage, sessionStorage);
   leave();
 }
@@ -100,7 +101,7 @@ function showFrame() {
   const health = h("a", { class: "health", href: "#cluster" }, h("i", { class: "lamp" }), h("span", {}, "checking …"));
   document.body.replaceChildren(
     h("header", {},
-      h("a", { class: "brand", href: "#data" }, h("img", { src: "icon.svg", alt: "", width: 26, height: 26 }), h("b", {}, "iotdb-cluster")),
+      h("a", { class: "brand", href: "#data", "aria-label": "iotdb-cluster" }, h("img", { src: "icon.svg", alt: "", width: 26, height: 26 }), h("b", {}, "iotdb-cluster")),
       h("nav", { "aria-label": "Pages" }, links),
       h("div", { class: "tools" },
         health,

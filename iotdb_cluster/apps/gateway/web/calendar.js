@@ -33,7 +33,7 @@ export function ofClock(ms) {
 }
 
 // The first time that has the offset of `later`.
-function changeBetween(earlier, later) {
+export function changeBetween(earlier, later) {
   if (later - earlier <= 1) return later;
   const middle = Math.floor((earlier + later) / 2);
   return offsetAt(middle) === offsetAt(later) ? changeBetween(earlier, middle) : changeBetween(middle, later);

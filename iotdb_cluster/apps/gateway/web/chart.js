@@ -58,6 +58,8 @@ export class Chart {
     const watcher = new ResizeObserver(() => this.plots.length && this.plots[0].width !== this.width && requestAnimationFrame(() => this.draw()));
     watcher.observe(this.element);
     addEventListener("theme", () => this.draw(), { signal });
+    // The timeout lets the plot end its selection first.
+    for (const name of ["pointerup", "pointercancel"]) addEventListener(name, () => setTimeout(() => this.isOutdated && this.draw()), { signal });
     signal.addEventListener("abort", () => { watcher.disconnect(); this.clear(); });
   }
 
@@ -72,12 +74,14 @@ export class Chart {
   }
 
   show(tracks, range, isOneAxis = false) {
-    if (this.plots.some((plot) => plot.select.width)) return; // A new chart would end the selection. The next refresh shows newer points.
     this.shown = { range, isOneAxis, tracks: tracks.map((track) => prepared(track, range)) };
-    this.draw();
+    // A new drawing would end the selection, so it waits for the end of the drag.
+    this.isOutdated = true;
+    if (!this.plots.some((plot) => plot.select.width)) this.draw();
   }
 
   draw() {
+    this.isOutdated = false;
     const { shown } = this;
     if (!shown) return;
     const lines = shown.tracks.filter((track) => !track.isStates);
@@ -118,7 +122,7 @@ export class Chart {
 
   addPanel(tracks, height, { data, series, bands, draw }, hasTimeAxis) {
     const { range } = this.shown;
-    const [{ isStates, isSampled }] = tracks;
+    const [{ isStates, isSampled, mayHideStates }] = tracks;
     const keys = tracks.map((track) => h("span", {}, dot(track.color), track.label));
     const assumed = tracks.filter(({ isAssumed }) => isAssumed).map(({ before, since }) => h("small", {}, `dashed: last value ${number(before, 0)}, from ${time(toNs(since))}`));
     const states = isStates ? this.bands.statesOf(tracks[0], range) : [];
@@ -129,7 +133,7 @@ export class Chart {
       h("div", { class: "head" },
         h("span", { class: "unit" }, isStates ? "" : [...units].join(", ")),
         h("div", { class: "keys" }, keys, assumed,
-          isSampled && h("small", {}, "zoom in to see every change at its exact time"),
+          isSampled && h("small", {}, mayHideStates ? "brief states may be missing: zoom in to see every change" : "zoom in to see every change at its exact time"),
           isCutOff && h("small", {}, "some values lie beyond the axis")),
         states.length <= STATES_IN_KEY_MAX && h("div", { class: "states" }, states.map(({ color, text }) => h("small", {}, dot(color), text))),
         !this.plots.length && h("small", { class: "zone", title: "The time zone of this browser" }, ZONE)));

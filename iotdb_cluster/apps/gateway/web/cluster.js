@@ -1,7 +1,7 @@
 // Page "Cluster": nodes, databases, groups, moves and problems, live. The badge in the header shows the same state.
 
 import { isAbort, request } from "./api.js";
-import { bytes, duration, failed, h, loading, number } from "./dom.js";
+import { bytes, duration, failed, h, loading, number, replaceKeepingSelection } from "./dom.js";
 import { listing } from "./table.js";
 
 const PAGE_REFRESH_MS = 2000;
@@ -16,6 +16,7 @@ const MOVE_STATES = { copying: "copying", fenced: "finishing, while its writes w
 let latest = null; // the last response of the gateway, or {error}
 let previous = null;
 let onUpdate = null;
+let consoles = []; // the addresses of the other nodes' consoles, as of the last response
 
 // Asks for the state of the cluster until `signal` aborts, and shows it in the badge.
 export async function watchCluster(badge, signal) {
@@ -24,21 +25,36 @@ export async function watchCluster(badge, signal) {
     const now = await request("GET", "/api/cluster", { signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]) }).then((state) => ({ ...state, at: Date.now() }), (error) => ({ error }));
     if (now.error && isAbort(now.error)) return;
     [previous, latest] = [latest?.error ? null : latest, now];
-    const { state, problems } = now.health ?? { state: "unavailable", problems: [now.error.message] };
+    if (!now.error) consoles = otherConsoles(now.nodes);
+    // Without a response, nothing is known about the cluster. Its other nodes may well be running.
+    const { state, problems } = now.health ?? { state: "unknown", problems: [now.error.message] };
     const nodes = now.cluster?.nodes ?? [];
     const alive = nodes.filter((node) => node.alive).length;
     badge.className = `health ${state}`;
     badge.title = problems.map(withGroupNames).join("\n");
-    badge.lastChild.replaceChildren(state, alive < nodes.length ? h("small", {}, ` (${alive} of ${nodes.length} nodes)`) : "");
+    badge.lastChild.replaceChildren(now.error ? "no connection" : state, alive < nodes.length ? h("small", {}, ` (${alive} of ${nodes.length} nodes)`) : "");
     onUpdate?.();
     await new Promise((wake) => { setTimeout(wake, onUpdate ? PAGE_REFRESH_MS : BADGE_REFRESH_MS); });
   }
 }
 
+// A console on a loopback address is of use only on its own machine.
+function otherConsoles(nodes) {
+  const isLoopback = ({ hostname }) => /^(127\..*|localhost|\[::1\])$/.test(hostname);
+  const urls = Object.values(nodes).map((node) => URL.parse(node.gateway_url)).filter((url) => /^https?:$/.test(url?.protocol));
+  return urls.filter((url) => url.origin !== location.origin && (isLoopback(location) || !isLoopback(url))).map((url) => url.origin).sort();
+}
+
+function consoleLinks() {
+  const links = consoles.flatMap((origin) => [" ", h("a", { href: `${origin}/#cluster` }, origin)]);
+  return h("p", { class: "note" }, "The cluster may still be working. Try the console of another node", links.length ? ":" : ".", links);
+}
+
 export function clusterPage(place, signal) {
   onUpdate = () => {
     if (!latest) place.replaceChildren(loading());
-    else if (latest.error) place.replaceChildren(h("h1", {}, "Cluster"), failed(latest.error), loading("Trying again"));
+    else if (place.matches(":active")) return; // The user is selecting text, or clicking a link.
+    else if (latest.error) replaceKeepingSelection(place, h("h1", {}, "Cluster"), failed(latest.error), consoleLinks(), loading("Trying again"));
     else draw(place, latest, previous);
   };
   signal.addEventListener("abort", () => { onUpdate = null; });
@@ -84,7 +100,7 @@ function draw(place, now, previous) {
   const tile = (name, value, note = "") => h("div", { class: "card tile" }, h("small", {}, name), h("b", {}, value), h("span", {}, note));
   const total = (count) => { const rates = Object.keys(nodes).map((id) => rate(id, count)); return rates.some((each) => each !== null) ? rates.reduce((a, b) => a + (b ?? 0), 0) : null; };
   const databases = Object.entries(cluster.databases).sort(([, a], [, b]) => sizeOf(b) - sizeOf(a));
-  place.replaceChildren(h("div", {},
+  replaceKeepingSelection(place, h("div", {},
     h("h1", {}, cluster.cluster_name === "default" ? "Cluster" : cluster.cluster_name),
     problemList(cluster, cluster.change ? "No problems. A change is under way: keep all nodes running." : undefined),
     h("div", { class: "tiles" },

@@ -8,7 +8,7 @@ import { COLORS, Chart } from "./chart.js";
 import { failed, h, icon, loading, number, redraw, statistics } from "./dom.js";
 import { INTERVALS, saveChart, saveIntervals } from "./download.js";
 import { namesOf, selectOf, sqlPath } from "./paths.js";
-import { attributesOf, countOf, describe, newestTime, trackOf } from "./points.js";
+import { attributesOf, countOf, describe, mayChangeSchema, newestTime, trackOf } from "./points.js";
 import { between, endSql, endText, isLive, parseEnd, rangeBar, resolve } from "./range.js";
 import { store, stored } from "./storage.js";
 import { Tree } from "./tree.js";
@@ -27,7 +27,7 @@ const isAlwaysHeld = ({ attributes }) => attributes?.hold === "true";
 const isHeld = (series) => series.holdChoice ?? isAlwaysHeld(series);
 
 export function dataPage(place, signal) {
-  let shown = []; // {names, path, color, holdChoice, limits}, and after a load `attributes`, `summary` and `isLine`, or `error`
+  let shown = []; // {names, path, color, holdChoice, limits}, and after a load `attributes`, `mayKeep`, `summary` and `isLine`, or `error`
   let range = null;
   let isChosen = false; // The user chose the range. Otherwise it moves to where a new series has points.
   let isOneAxis = false;
@@ -112,7 +112,9 @@ export function dataPage(place, signal) {
     const ends = range ? [["from", endText(range.from)], ["to", endText(range.to)]] : [];
     const held = shown.filter(({ holdChoice }) => holdChoice !== null).map(({ holdChoice, path }) => [holdChoice ? "join" : "line", path]);
     const axes = shown.filter(({ limits }) => isManual(limits)).map(({ limits, path }) => ["limits", limitsText(limits, path)]);
-    remember("data", [...shown.map(({ path }) => ["series", path]), ...held, ...axes, ...ends, ["axis", isOneAxis && "one"]], isStep);
+    const colors = shown.map(({ color }) => COLORS.indexOf(color) + 1);
+    const hasOwnColors = colors.some((color, at) => color !== at + 1);
+    remember("data", [...shown.map(({ path }) => ["series", path]), ["colors", hasOwnColors && colors.join("-")], ...held, ...axes, ...ends, ["axis", isOneAxis && "one"]], isStep);
     store("view", shown.length ? String(parameters()) : "");
     document.title = `${shown.map((series) => labelOf(series, shown)).join(", ") || "Data"} – iotdb-cluster`;
     bar.show(range);
@@ -170,6 +172,7 @@ export function dataPage(place, signal) {
 
   async function loadTrack(series, ends, current) {
     series.attributes ??= await attributesOf(series.names, current);
+    if (isHeld(series) !== isAlwaysHeld(series)) series.mayKeep ??= await mayChangeSchema(series.names, current);
     const track = await trackOf({ names: series.names, isHeld: isHeld(series) }, ends, chart.width, current);
     series.isLine = !track.isStates;
     return { ...track, unit: series.attributes.unit ?? "", limits: series.limits };
@@ -199,7 +202,7 @@ export function dataPage(place, signal) {
     };
     const title = "Store this choice in the attribute “hold” of the series, for every user and view";
     const differs = series.attributes && isHeld(series) !== isAlwaysHeld(series);
-    return differs && h("button", { class: "option", title, "aria-label": `Keep the choice for ${labelOf(series, shown)}`, onclick }, "Keep");
+    return differs && series.mayKeep && h("button", { class: "option", title, "aria-label": `Keep the choice for ${labelOf(series, shown)}`, onclick }, "Keep");
   }
 
   function axisButton(series) {
@@ -286,6 +289,8 @@ export function dataPage(place, signal) {
     const given = parameters().size ? parameters() : new URLSearchParams(stored("view") ?? "");
     shown = [];
     given.getAll("series").map(namesOf).forEach(add);
+    const colors = new Set((given.get("colors") ?? "").split("-").map((place) => COLORS[place - 1]).filter(Boolean));
+    if (colors.size === shown.length) [...colors].forEach((color, at) => { shown[at].color = color; });
     shown.forEach(({ names }) => tree.reveal(names));
     for (const series of shown) {
       if (given.getAll("join").includes(series.path)) series.holdChoice = true;

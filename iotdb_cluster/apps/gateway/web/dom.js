@@ -29,6 +29,30 @@ export function redraw(place, ...children) {
   (now.find((button) => nameOf(button) === name) ?? now[Math.min(before, now.length - 1)])?.focus({ preventScroll: true });
 }
 
+// Replaces what is in `place`, and selects the same text again, so that it can be copied from a page that refreshes itself.
+export function replaceKeepingSelection(place, ...children) {
+  const selection = getSelection();
+  const range = selection.rangeCount && !selection.isCollapsed ? selection.getRangeAt(0) : null;
+  if (!range || !place.contains(range.commonAncestorContainer)) return place.replaceChildren(...children);
+  const text = String(range);
+  const before = new Range();
+  before.setStart(place, 0);
+  before.setEnd(range.startContainer, range.startOffset);
+  const oldStart = String(before).length;
+  place.replaceChildren(...children);
+  const starts = [place.textContent.lastIndexOf(text, oldStart), place.textContent.indexOf(text, oldStart)].filter((at) => at >= 0);
+  const [start] = starts.sort((a, b) => Math.abs(a - oldStart) - Math.abs(b - oldStart));
+  if (text && start !== undefined) selection.setBaseAndExtent(...textPosition(place, start), ...textPosition(place, start + text.length));
+}
+
+// The text node and the offset within it that lie so many characters into `place`.
+function textPosition(place, characters) {
+  const walker = document.createTreeWalker(place, NodeFilter.SHOW_TEXT);
+  let left = characters;
+  while (walker.nextNode().length < left) left -= walker.currentNode.length;
+  return [walker.currentNode, left];
+}
+
 // The three states of anything that has nothing to show.
 export const loading = (text = "Loading") => h("p", { class: "state loading" }, h("i", { class: "spinner" }), `${text} …`);
 export const empty = (...children) => h("p", { class: "state empty" }, ...children);

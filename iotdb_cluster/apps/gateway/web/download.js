@@ -28,7 +28,7 @@ const BYTE_ORDER_MARK = "\ufeff";
 
 const query = (sql) => csvOf("/api/sql/download", { body: sql });
 const offsetOf = (row) => row[1].slice('"UTC'.length, -1);
-const msOf = (row) => Date.parse(row[0].slice(1, -1) + offsetOf(row));
+const msOf = (row) => Date.parse(row[0].slice(1, -1).replace(" ", "T") + offsetOf(row));
 const saveRows = (rows, name) => saveFile(new Blob([BYTE_ORDER_MARK].concat(rows.map((row) => `${row.join(",")}\n`)), { type: "text/csv" }), name);
 
 // Each of `series` has `names`. One that `isHeld` has its value in every row, and a row at the start of the range for the
@@ -103,7 +103,7 @@ async function lastCellBefore({ names, type }, end) {
 }
 
 // A cell that means the same in any other row. A TIMESTAMP without an offset relies on that of its own row.
-const portable = (cell, type, row) => (type === "TIMESTAMP" ? cell.replace(/(T[\d:.]+)"$/, `$1${offsetOf(row)}"`) : cell);
+const portable = (cell, type, row) => (type === "TIMESTAMP" ? cell.replace(/( [\d:.]+)"$/, `$1${offsetOf(row)}"`) : cell);
 
 function rowsOf(text) {
   const rows = [[]];
@@ -115,6 +115,6 @@ function rowsOf(text) {
 }
 
 function timeCells(ms) {
-  const [clock, fraction = "000"] = localTime(BigInt(ms) * 1000000n).replace(" ", "T").split(".");
+  const [clock, fraction = "000"] = localTime(BigInt(ms) * 1000000n).split(".");
   return [`"${clock}.${fraction}"`, `"UTC${offsetText(ms)}"`];
 }

@@ -87,6 +87,8 @@ export function sqlEditor(place, { onChange, onRun, tableWords }) {
     get before() { return editor.value.slice(0, textarea.selectionStart); },
     get selection() { return editor.value.slice(textarea.selectionStart, textarea.selectionEnd); },
     insert: (text) => insertText(editor, text),
+    // Replaces the whole text as typing would, so that undo brings it back.
+    replace: (text) => insertText(editor, text, 0, editor.value.length),
     focus: () => textarea.focus(),
     // Underlines a token of the statement at `offset`, and puts the cursor there. Line and column count from 1.
     markError(offset, line, column) {

@@ -1,7 +1,7 @@
 // Page "Import": uploads a file, shows how the importer reads it, lets the user correct that, and imports it.
 
 import { address } from "./address.js";
-import { events, isAbort, request } from "./api.js";
+import { RequestError, events, isAbort, request } from "./api.js";
 import { bytes, counted, debounced, failed, h, icon, singleClick } from "./dom.js";
 import { LayoutForm } from "./layout.js";
 import { quoted } from "./paths.js";
@@ -9,6 +9,8 @@ import { heading } from "./table.js";
 
 const TYPING_MS = 500;
 const SERIES_SHOWN = 4;
+const NOT_FOUND = 404;
+const UPLOAD_LOST = "The gateway no longer has this file. “Try again” uploads it again, and keeps your choices.";
 const STEPS = { waiting: "Reading", reading: "Reading", comparing: "Comparing with stored points", writing: "Importing" };
 // The ending of a format, and that of its compression. A number, as in sensor.1.csv, belongs to the name.
 const ENDING = /(\.[a-z]\w*)?(\.(gz|zip|bz2|xz|zst))?$/i;
@@ -116,13 +118,16 @@ class FileImport {
       }
       if (!outcome?.layouts) throw new Error("The gateway has stopped before the end of the file.");
     } catch (error) {
-      outcome = { error: isAbort(error) ? "Stopped before the end of the file." : error.message, isInterrupted: true };
+      // A response of the gateway with an error code comes before the import has begun.
+      const isRefused = error instanceof RequestError && error.code !== undefined;
+      const message = isAbort(error) ? "Stopped before the end of the file." : error.status === NOT_FOUND && isRefused ? UPLOAD_LOST : error.message;
+      outcome = { error: isRefused && !isDryRun ? `${message}\nNothing was written.` : message, isInterrupted: true, isRefused };
     }
     // After a change of the options, another preview follows.
     if (work !== this.work || options !== JSON.stringify(this.form.options)) return;
     this.setWriting(false);
     this.progress.replaceChildren();
-    this.show(outcome, !isDryRun && (points > 0 || outcome.isInterrupted));
+    this.show(outcome, !isDryRun && (points > 0 || (outcome.isInterrupted && !outcome.isRefused)));
   }
 
   setWriting(isWriting) {
@@ -141,7 +146,9 @@ class FileImport {
       if (hasNewOptions) return this.run(true);
       this.preview.replaceChildren(...(error ? [] : layouts.flatMap((layout) => previewOf(layout, layouts.length > 1, this.form))));
     }
-    this.button.disabled = Boolean(error) && !isInterrupted && !mayHaveWritten;
+    // Without an outcome, the preview may be that of other options.
+    if (!layouts && !mayHaveWritten) this.preview.replaceChildren();
+    this.button.disabled = Boolean(error) && !mayHaveWritten;
     const message = error && this.form.explain(error + (mayHaveWritten ? "\nPoints that were written stay. Importing the file again adds the rest." : ""));
     this.outcome.replaceChildren(...(error ? [failed({ message }, isInterrupted && !mayHaveWritten && (() => this.upload()))] : result ? resultOf(result, layouts[0], this.form) : []));
     if (result) this.outcome.scrollIntoView({ block: "nearest" });

@@ -1,14 +1,19 @@
 // Loads the points of one series for a chart, and only as many as its width can show.
 
-import { NUMERIC, run, toCluster, toMs } from "./api.js";
+import { NUMERIC, run, toCluster, toMs, user } from "./api.js";
 import { DAY, HOUR, ofClock, ofDays, runsOf } from "./calendar.js";
 import { NEIGHBOURS, outagesOf, stretchAt, usualInterval } from "./outages.js";
-import { belowRoot, sqlPath } from "./paths.js";
+import { backticked, belowRoot, namesOf, sqlPath } from "./paths.js";
 import { valueText } from "./table.js";
 
 const STEPS = [1, 2, 5, 10, 20, 50, 100, 200, 500, 1e3, 2e3, 5e3, 1e4, 15e3, 3e4, 6e4, 12e4, 3e5, 6e5, 9e5, 18e5, 36e5, 72e5, 108e5, 216e5, 432e5, DAY];
 const CHANGES_MAX = 5000;
 const CHANGE_POINTS_MAX = 200000; // The node reads all points into memory to find the changes.
+// The search for states between the extremes of each window reads all points, and finds two states in each round.
+const SEARCHED_POINTS_MAX = 5e6;
+const SEARCH_ROUNDS_MAX = 4;
+const SCHEMA_PRIVILEGES = new Set(["WRITE_SCHEMA", "CREATE_TIMESERIES", "ALL"]);
+const GRANTS_MAX = 10000;
 const EXTENT = ["min_time", "max_time", "count"];
 // A held value lasts until the next point, however late that comes.
 const HELD_MAX_GAP = "36500d";
@@ -50,6 +55,14 @@ export async function attributesOf(names, signal) {
   return JSON.parse(result.columns[result.names.indexOf("Attributes")][0] ?? "{}");
 }
 
+// True if the user has a privilege that allows ALTER TIMESERIES on this series. The nodes check it again.
+export async function mayChangeSchema(names, signal) {
+  const result = await run(`LIST PRIVILEGES OF USER ${backticked(user())}`, { signal, limit: GRANTS_MAX });
+  const [paths, privileges] = ["Path", "Privileges"].map((name) => result.columns[result.names.indexOf(name)]);
+  const covers = (path) => namesOf((path || "root").replace(/\.\*\*$/, "")).every((name, at) => name === names[at]);
+  return result.is_cut || privileges.some((privilege, at) => SCHEMA_PRIVILEGES.has(privilege) && covers(paths[at]));
+}
+
 export const unitOf = async (names, signal) => (await attributesOf(names, signal)).unit ?? "";
 
 // The usual interval of the newest points in milliseconds, or 0 if it is unknown.
@@ -88,10 +101,11 @@ const rawStretches = ({ times }) => times.map((time) => stretchAt(toMs(time)));
 const stateOf = (value, type) => (value === null || type === "BOOLEAN" ? value : valueText(value, type));
 
 // The windows that have points: their `times` and `ends` within the range, a column for each function, and their `stretches`.
-async function windowsOf(names, functions, range, width, options) {
+// `filter` is an additional condition.
+async function windowsOf(names, functions, range, width, { filter, ...options }) {
   const least = (range.to - range.from) / (width / 2);
   const step = STEPS.find((each) => each >= least) ?? Math.ceil(least / DAY) * DAY;
-  const load = (run) => select(names, [...EXTENT, ...functions], `${within(range)} ${groupBy(run)}`, { ...options, limit: 2 * width });
+  const load = (run) => select(names, [...EXTENT, ...functions], `${within(range)} ${filter ? `AND ${filter} ` : ""}${groupBy(run)}`, { ...options, limit: 2 * width });
   const results = await Promise.all(runsOf(range, windowInterval(step)).map(load));
   const [firsts, lasts, counts, ...columns] = results[0].columns.map((_, place) => results.flatMap((result) => result.columns[place]));
   const bounds = [toCluster(range.from), ...results.flatMap(({ times }) => times).slice(1).map(BigInt), toCluster(range.to)];
@@ -170,14 +184,39 @@ async function statesOf({ names, type }, range, width, signal) {
   const extremes = type === "BLOB" ? [] : ["min_value", "max_value"];
   const functions = isSampled ? ["first_value", "last_value", ...extremes] : [];
   const windows = await windowsOf(names, functions, range, width, { signal, dialect: ORDERED_IN_2020.has(type) ? "2020" : "current" });
-  return { ...band(isSampled ? sampledStates(windows) : changes), isSampled, stretches: windows.stretches, step: windows.step };
+  const { stretches, step } = windows;
+  if (!isSampled) return { ...band(changes), stretches, step };
+  const { inner, mayHideStates } = await innerStates({ names, type }, windows, range, width, signal);
+  return { ...band(sampledStates(windows, inner)), isSampled, mayHideStates, stretches, step };
 }
 
-// A state that interrupts another one is the minimum or the maximum of its window, however short it is.
-// Its timestamp is unknown, so it is placed between the first and the last point of the window.
-function sampledStates({ stretches, columns: [firsts, lasts, ...extremes] }) {
+// All states of each window, as far as they can be found. The statistics of the nodes give the least and the greatest, but
+// FAULT lies between CLEAN and RUN. So each round leaves out the two extremes of the whole range, and asks for the extremes
+// of the remaining points. A window is complete once its two extremes are equal.
+async function innerStates({ names, type }, windows, range, width, signal) {
+  let [, , minima, maxima] = windows.columns;
+  if (!minima) return { inner: windows.times.map(() => []), mayHideStates: true };
+  const inner = new Map(windows.times.map((time, at) => [time, [minima[at], maxima[at]]]));
+  const mixed = () => [...minima.keys()].filter((at) => minima[at] !== maxima[at]);
+  const span = windows.stretches.slice(mixed()[0], mixed().at(-1) + 1);
+  const canSearch = ["TEXT", "STRING"].includes(type) && span.reduce((all, { count }) => all + count, 0) <= SEARCHED_POINTS_MAX;
+  const extremes = ["min_value", "max_value"].map((name) => (path) => `${name}(CAST(${path} AS STRING))`);
+  const known = [];
+  for (let round = 0; canSearch && mixed().length && round < SEARCH_ROUNDS_MAX; round += 1) {
+    known.push(minima.reduce(lesser), maxima.reduce(greater));
+    const literals = known.map((state) => `'${state.replaceAll("'", "''")}'`).join(", ");
+    const times = `time >= ${toCluster(Math.floor(span[0].first))} AND time < ${toCluster(Math.floor(span.at(-1).last) + 1)}`;
+    const rest = await windowsOf(names, extremes, range, width, { signal, filter: `${times} AND ${belowRoot(names)} NOT IN (${literals})` });
+    [minima, maxima] = rest.columns;
+    rest.times.forEach((time, at) => inner.get(time)?.push(minima[at], maxima[at]));
+  }
+  return { inner: [...inner.values()], mayHideStates: type !== "BOOLEAN" && mixed().length > 0 };
+}
+
+// The timestamps of the `states` within a window are unknown, so they are placed between its first and its last point.
+function sampledStates({ stretches, columns: [firsts, lasts] }, states) {
   const points = stretches.flatMap(({ first, last }, at) => {
-    const inner = extremes.map((column) => column[at]).filter((state) => state !== firsts[at] && state !== lasts[at]);
+    const inner = [...new Set(states[at])].filter((state) => state !== firsts[at] && state !== lasts[at]);
     const interval = (last - first) / (inner.length + 1);
     return [firsts[at], ...inner, lasts[at]].map((state, position) => ({ state, ms: Math.round(first + position * interval) }));
   });

@@ -1,5 +1,6 @@
 // A time range, and the bar that changes it. Each end is a number of milliseconds, or a string such as "now-6h".
 
+import { DAY, changeBetween, offsetAt } from "./calendar.js";
 import { h, icon, time } from "./dom.js";
 
 const UNITS = { s: 1e3, m: 6e4, min: 6e4, h: 36e5, d: 864e5, w: 6048e5, y: 31536e6 };
@@ -11,8 +12,12 @@ const PRESETS = [["15 min", "15m"], ["1 h", "1h"], ["6 h", "6h"], ["24 h", "24h"
 const STEPS = [["left", "Earlier", -0.5, -0.5], ["minus", "Zoom out", -0.5, 0.5], ["plus", "Zoom in", 0.25, -0.25], ["right", "Later", 0.5, 0.5]];
 // Nanoseconds since 1970 fit into 64 bits only within these milliseconds.
 const LIMIT_MS = 9e12;
+// Smaller differences come from historical offsets with seconds, which browsers round.
+const LEAST_JUMP_MS = 6e4;
+const PLAIN_TIME_LENGTH = "2024-03-04 08:00:00".length;
 
 // Reads an end as users and addresses write it; null if it is none. A time without an offset is local.
+// A local time that the clocks skip stands for the moment at which they jump.
 export function parseEnd(text) {
   if (MAYBE_MONTHS.test(text)) return null;
   const relative = text.replace(/\s/g, "").toLowerCase();
@@ -23,8 +28,11 @@ export function parseEnd(text) {
   const [month, day, hour, minute, second] = rest.map((part) => (part ?? "").padStart(2, "0"));
   // JavaScript would read 31 April as 1 May.
   if (new Date(`${year}-${month}-${day}T00:00Z`).getUTCDate() !== Number(day)) return null;
-  const ms = Date.parse(`${year}-${month}-${day}T${hour}:${minute}:${second}.${(found[7] ?? "").padEnd(3, "0")}${found[8]?.toUpperCase() ?? ""}`);
-  return Number.isNaN(ms) ? null : ms;
+  const clock = `${year}-${month}-${day}T${hour}:${minute}:${second}.${(found[7] ?? "").padEnd(3, "0")}`;
+  const ms = Date.parse(clock + (found[8]?.toUpperCase() ?? ""));
+  if (Number.isNaN(ms)) return null;
+  const isSkipped = !found[8] && ms + offsetAt(ms) - Date.parse(`${clock}Z`) >= LEAST_JUMP_MS;
+  return isSkipped ? changeBetween(ms - DAY, ms) : ms;
 }
 
 // An end for the address. It is in UTC, so that a link shows the same points in every time zone.
@@ -63,6 +71,7 @@ export function rangeBar({ onRange, onAll }) {
     const wrong = Object.keys(typed).find((end) => typed[end] === null);
     if (wrong && MAYBE_MONTHS.test(inputs[wrong].value)) problem.textContent = `“${inputs[wrong].value}” could mean minutes or months. Write now-1min or now-30d.`;
     else if (wrong) problem.textContent = `“${inputs[wrong].value}” is not a time. Write 2024-03-04 08:00, now or now-6h.`;
+    else if (typed.from === typed.to && offsetAt(typed.from - 1) < offsetAt(typed.from)) problem.textContent = "This range is empty, because the clocks skip that hour.";
     else if (resolve(typed).from >= resolve(typed).to) problem.textContent = "The range must begin before it ends.";
     else if (typed.from !== range?.from || typed.to !== range?.to) onRange(typed);
     else problem.textContent = "";
@@ -85,6 +94,7 @@ export function rangeBar({ onRange, onAll }) {
       for (const [end, input] of Object.entries(inputs)) {
         Object.assign(input, { value: range ? shown(range[end]) : "", ariaInvalid: "false" });
         input.style.setProperty("--characters", input.value.length);
+        input.classList.toggle("long", input.value.length > PLAIN_TIME_LENGTH);
       }
       presets.forEach((button) => { button.ariaPressed = String(range?.to === "now" && range.from === button.value); });
       steps.forEach((button) => { button.disabled = !range; });

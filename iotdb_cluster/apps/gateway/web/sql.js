@@ -1,5 +1,6 @@
 // Page "SQL": an editor with the schema beside it. Its statements run in order, until one fails.
 // A statement comes from the address only if a link has put it there, because the browser's history outlasts a logout.
+// A script that may write goes on while other pages are open, and its page is kept until the user has seen the outcome.
 
 import { pageName, parameters, remember } from "./address.js";
 import { isAbort, usePassword } from "./api.js";
@@ -18,6 +19,8 @@ const HISTORY_MAX = 30;
 const TYPING_MS = 500;
 const WARNING = "warning: ";
 const SESSION_WARNING = `${WARNING}each statement has a session of its own here, so this SET does not affect the others`;
+// Only the gateway's parser can tell whether such a text has a password, so the text is not stored before it has answered.
+const MAY_HAVE_PASSWORD = /\b(create|alter)\s+user\b|\bpassword\b|\buser\b[^]*['"]/i;
 const EXAMPLES = ["SHOW DATABASES", "SHOW TIMESERIES root.** LIMIT 100", "SELECT LAST ** FROM root"].map((sql) => ({ sql, dialect: "current" }));
 
 const onlyReads = (statement) => statement.only_reads;
@@ -25,9 +28,48 @@ const status = (text) => h("p", { role: "status" }, text);
 const note = (text) => h("p", { class: "note", role: text.startsWith(WARNING) ? "alert" : "note" }, text);
 const history = () => stored("history") ?? [];
 
+let current = null; // The open or kept page: {elements, life, progress}
+let isOpen = false;
+
+// While a script may write, how far it is in words. Otherwise null.
+const progress = () => current?.progress ?? null;
+
+// Shows the state of a script at the link in the header, for a user who is on another page.
+function markLink(state) {
+  const link = document.querySelector("[data-page=sql]");
+  if (state && !isOpen) link?.setAttribute("data-state", state);
+  else link?.removeAttribute("data-state");
+}
+
+// Ends the page and its script. Returns a message if that has stopped a script that may write.
+export function forgetScript() {
+  const message = progress() ? `A script has stopped ${progress()}. The next statement may still take effect.` : "";
+  current?.life.abort();
+  current = null;
+  return message;
+}
+
+export const mayStopScript = () => !progress() || confirm(`Stop the script ${progress()}? The rest will not run.`);
+
+addEventListener("beforeunload", (event) => progress() && event.preventDefault());
+
+export function sqlPage(place, signal) {
+  isOpen = true;
+  markLink(null);
+  signal.addEventListener("abort", () => {
+    isOpen = false;
+    if (progress()) markLink("running");
+    else forgetScript();
+  });
+  if (current) return place.append(...current.elements);
+  current = { life: new AbortController(), progress: null };
+  return buildPage(place, current);
+}
+
 // A script is the text of the editor with its choices: {sql, dialect, database}. If it is only the selection, it also has
 // `selectedAt`, its offset in the editor. A step is the place of one of its statements.
-export function sqlPage(place, signal) {
+function buildPage(place, page) {
+  const { signal } = page.life;
   const tree = new Tree({ onChoose: insertSeries, signal, showsTypes: true });
   const tables = new Tables({ onChoose: insertColumn, signal });
   const box = h("div", { class: "editor" });
@@ -38,11 +80,13 @@ export function sqlPage(place, signal) {
   const output = h("div", { class: "output" });
   place.append(tree.element, tables.element, h("div", { class: "content" },
     h("div", { class: "card" }, box, h("div", { class: "bar" }, button, dialect, database, past, h("span", { class: "hint" }, "Ctrl+Enter runs the selection or all, Tab completes"))), output));
+  page.elements = [...place.children];
   const editor = sqlEditor(box, { onChange: saveDraft, onRun: () => running || runScript(toRun()), tableWords: () => (isStandard(typed()) ? tables.words : null) });
   let running = null;
   let shown = new AbortController(); // It aborts when the output is replaced.
   let isChart = false;
   let queried = null; // The script whose results the page shows, as JSON, if it only reads. It runs again after a reload.
+  let cleared = null; // The last text in which the gateway has found no password.
 
   const choices = () => ({ dialect: dialect.value, database: isStandard({ dialect: dialect.value }) ? database.value : "" });
   const scriptOf = (text) => ({ sql: text.replace(/[;\s]+$/, ""), ...choices() });
@@ -52,9 +96,11 @@ export function sqlPage(place, signal) {
   const draft = () => ({ sql: editor.text, ...choices(), isChart, wasQueried: queried === JSON.stringify(typed()) });
   const shareSoon = debounced(shareDraft, TYPING_MS);
 
-  // This tab keeps the draft at once. The storage of all tabs is on disk, and gets it only if it has no password.
+  const mayStore = (sql) => sql === cleared || !MAY_HAVE_PASSWORD.test(sql);
+
+  // This tab keeps an ordinary draft at once. The storage of all tabs is on disk, and gets it only after the check.
   function saveDraft() {
-    store("draft", draft(), sessionStorage);
+    store("draft", mayStore(editor.text) ? draft() : null, sessionStorage);
     shareSoon();
   }
 
@@ -62,15 +108,26 @@ export function sqlPage(place, signal) {
     const checked = draft();
     // A text that cannot be checked stays in this tab. Its error will show when it runs.
     const { hasPassword } = await parse(checked, signal).catch(() => ({}));
-    if (signal.aborted || checked.sql !== editor.text) return;
-    if (hasPassword) store("draft", null, sessionStorage);
-    else if (hasPassword === false) store("draft", { ...checked, wasQueried: false });
+    if (signal.aborted || checked.sql !== editor.text || hasPassword === undefined) return;
+    store("draft", hasPassword ? null : draft(), sessionStorage);
+    if (hasPassword) return;
+    cleared = checked.sql;
+    store("draft", { ...checked, wasQueried: false });
   }
 
-  function open(script) {
+  // Keeps a draft that another text replaces as an entry of the history, unless the history has it already.
+  function setAside(replaced, next) {
+    const isSame = ({ sql }) => scriptOf(sql).sql === scriptOf(replaced.sql).sql;
+    if (!replaced.sql.trim() || !mayStore(replaced.sql) || [next, ...history(), ...EXAMPLES].some(isSame)) return;
+    store("replaced", replaced, sessionStorage);
+    drawHistory();
+  }
+
+  function open(script, { canUndo = false } = {}) {
     dialect.value = Object.hasOwn(DIALECTS, script.dialect) ? script.dialect : "current";
     drawDatabases(script.database ?? "");
-    editor.text = script.sql;
+    if (canUndo) editor.replace(script.sql);
+    else editor.text = script.sql;
     followDialect();
   }
 
@@ -107,9 +164,16 @@ export function sqlPage(place, signal) {
   }
 
   function drawHistory() {
-    const all = [...history(), ...EXAMPLES];
-    past.replaceChildren(h("option", {}, "History"), ...all.map(({ sql }) => h("option", {}, sql.replace(/\s+/g, " ").slice(0, 90))));
-    past.onchange = () => { open(all[past.selectedIndex - 1]); past.selectedIndex = 0; editor.focus(); };
+    const replaced = stored("replaced", sessionStorage);
+    const all = [...(replaced ? [replaced] : []), ...history(), ...EXAMPLES];
+    const labelOf = (script) => (script === replaced ? "Draft: " : "") + script.sql.replace(/\s+/g, " ").slice(0, 90);
+    past.replaceChildren(h("option", {}, "History"), ...all.map((script) => h("option", {}, labelOf(script))));
+    past.onchange = () => {
+      const chosen = all[past.selectedIndex - 1];
+      past.selectedIndex = 0;
+      setAside(draft(), chosen);
+      open(chosen, { canUndo: true });
+    };
   }
 
   function addToHistory(script) {
@@ -137,22 +201,32 @@ export function sqlPage(place, signal) {
     const list = h("div", {}, loading("Running"));
     output.replaceChildren(list);
     stoppable(async (stop) => {
+      page.progress = isFromLink ? null : "before its first statement";
+      let isComplete = false;
       try {
         const { statements, hasPassword } = await parse(script, stop);
-        queried = statements.every(onlyReads) ? JSON.stringify(script) : null;
+        const mayWrite = !statements.every(onlyReads);
+        if (!mayWrite) page.progress = null;
+        queried = mayWrite ? null : JSON.stringify(script);
         saveDraft();
         list.replaceChildren();
+        const onDone = (done) => {
+          if (mayWrite) page.progress = `after ${done} of ${counted(statements.length, "statement")}`;
+          if (done === 1 && !hasPassword && !signal.aborted) addToHistory(script);
+        };
         if (!statements.length) list.append(status("There is no statement."));
-        else if (isFromLink && !statements.every(onlyReads)) list.append(status("This statement has not run, because it may change data. Check it, then press Run."));
-        else if ((await runInOrder(script, statements, list, stop)) && !hasPassword && !signal.aborted) addToHistory(script);
+        else if (isFromLink && mayWrite) list.append(status("This statement has not run, because it may change data. Check it, then press Run."));
+        else isComplete = await runInOrder(script, statements, list, stop, onDone);
       } catch (error) {
         list.replaceChildren(isAbort(error) ? status("Stopped") : failed(error));
       }
+      page.progress = null;
+      if (!signal.aborted) markLink(isComplete ? "done" : "stopped");
     });
   }
 
-  // Returns how many statements have succeeded.
-  async function runInOrder(script, statements, list, stop) {
+  // Returns true if all statements have succeeded. After each success, `onDone` gets their number so far.
+  async function runInOrder(script, statements, list, stop, onDone) {
     const lifetime = AbortSignal.any([signal, shown.signal]);
     let done = 0;
     for (const statement of statements) {
@@ -160,11 +234,12 @@ export function sqlPage(place, signal) {
       list.append(h("section", { class: "step" }, statements.length > 1 && h("pre", {}, statement.sql), step.message, step.answer));
       if (!(await runStep(step, FIRST_ROWS, stop))) break;
       done += 1;
+      onDone(done);
     }
     const left = statements.length - done - 1;
     if (left > 0) list.append(note(`${counted(left, "later statement has", "later statements have")} not run.`));
     if (!statements.slice(0, done + 1).every(onlyReads)) tree.reload();
-    return done;
+    return done === statements.length;
   }
 
   // True if the statement has succeeded.
@@ -220,7 +295,7 @@ export function sqlPage(place, signal) {
           h("h2", {}, question), h("pre", {}, statement.sql), h("p", { class: "hint" }, `${DIALECTS[statement.dialect]}. This cannot be undone.`),
           h("div", { class: "bar" }, h("span", { class: "gap" }), h("button", { autofocus: true }, "Cancel"), h("button", { class: "primary danger", value: "run" }, "Run it"))));
       stop.addEventListener("abort", () => dialog.close());
-      place.append(dialog);
+      document.body.append(dialog); // The user may be on another page.
       dialog.showModal();
     });
   }
@@ -228,11 +303,14 @@ export function sqlPage(place, signal) {
   function followAddress() {
     const given = parameters();
     const linked = given.has("sql") && { ...Object.fromEntries(given), isChart: given.get("view") === "chart", wasQueried: true };
-    const script = linked || (stored("draft", sessionStorage) ?? stored("draft") ?? EXAMPLES[0]);
+    const saved = stored("draft", sessionStorage) ?? stored("draft") ?? EXAMPLES[0];
+    const script = linked || saved;
     remember("sql", []);
     isChart = Boolean(script.isChart);
+    setAside(editor.text ? draft() : saved, script);
     open(script);
-    if (script.wasQueried) runScript(typed(), { isFromLink: true });
+    // A link must not stop a script that writes.
+    if (script.wasQueried && !page.progress) runScript(typed(), { isFromLink: true });
   }
 
   addEventListener("hashchange", () => pageName() === "sql" && parameters().has("sql") && followAddress(), { signal });

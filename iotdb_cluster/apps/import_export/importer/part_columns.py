@@ -6,6 +6,7 @@ from datetime import timedelta
 
 import pyarrow as pa
 
+from iotdb_cluster.apps.import_export.csv_output import OFFSET_HEADING
 from iotdb_cluster.apps.import_export.importer.cells.times import Parts, TimeReader, as_texts
 from iotdb_cluster.apps.import_export.importer.cells.values import begins_with_readings
 from iotdb_cluster.apps.import_export.importer.cells.zones import ABBREVIATION, is_zone_name, offset_in
@@ -31,7 +32,8 @@ def find_zone_column(layout: Layout, places: Sequence[int], sample: Sequence[pa.
     skipped = [layout.place_of(name, "--skip-column") for name in layout.skip_columns if "time_zone" in layout.given]
     place = next((at for at in places if at not in skipped and _has_zones(layout, at, sample[at])), None)
     if place is not None:
-        layout.zone_column = _taken(layout, place)
+        is_of_download = layout.headings[place] == OFFSET_HEADING and first_texts(sample[place])[0].startswith("UTC")
+        layout.zone_column = _taken(layout, place, is_only_time=is_of_download)
 
 
 def find_half_column(layout: Layout, places: Sequence[int], sample: Sequence[pa.Array]) -> None:
@@ -117,13 +119,14 @@ def _mostly(verdicts: Sequence[object]) -> bool:
     return 2 * sum(map(bool, verdicts)) > len(verdicts)
 
 
-def _taken(layout: Layout, place: int) -> str:
+def _taken(layout: Layout, place: int, *, is_only_time: bool = False) -> str:
     """Return the name of a column that is a part of the time.
 
-    It cannot be a series as well if it has no heading, or if the other series have whole paths and there is no prefix.
+    Unless it `is_only_time`, it is a series as well. That is impossible if it has no heading, or if the other series
+    have whole paths and there is no prefix.
     """
     name = layout.name_of(place)
     has_no_path = not layout.prefix and any(heading.startswith(WHOLE) for heading in layout.headings)
-    if (has_no_path or not layout.headings[place]) and name not in layout.time_columns:
+    if (is_only_time or has_no_path or not layout.headings[place]) and name not in layout.time_columns:
         layout.skip_columns = [*layout.skip_columns, name]
     return name
