@@ -10,6 +10,10 @@ _COUNT = struct.Struct(">H")
 MAX_MEMBERS = 1024
 
 
+NO_QUORUM = "There is no quorum"
+"""The words by which clients recognise an error of a group that has lost its majority."""
+
+
 def majority_of(count: int) -> int:
     """Return how many of `count` nodes are a majority, which is more than half: 2 of 3, but 3 of 4."""
     return count // 2 + 1

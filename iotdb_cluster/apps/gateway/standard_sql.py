@@ -33,6 +33,7 @@ from iotdb_cluster.types.dates.posix_zones import posix_name
 from iotdb_cluster.types.dates.time_zones import normalised
 from iotdb_cluster.types.dialect import REMOTE_CLIENT
 from iotdb_cluster.types.processes.gateway_proof import forwarded_for
+from iotdb_cluster.types.processes.sql_process import BROWSER_OPTION
 
 ROW_LIMIT = 10_000
 PARAMETERS_MAX_COUNT = 65_535
@@ -135,6 +136,8 @@ def _connected(call: Call) -> Iterator[ArrowClient]:
     options = {"database": call.parameter("database", ALL_DATABASES), "timezone": _time_zone(call)}
     if account.is_remote:
         options[REMOTE_CLIENT] = "true"
+    if call.browser is not None:
+        options[BROWSER_OPTION] = "true"
     tls = tls_for(settings.nodes[0])
     if settings.key:
         # The port is that of the gateway's own node. It may listen on loopback, which the certificate does not name.

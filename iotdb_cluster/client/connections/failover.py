@@ -18,6 +18,7 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.protocol.wire.codec import ApplicationError
 from iotdb_cluster.types.identity import address_text
+from iotdb_cluster.types.membership import NO_QUORUM
 
 FIRST_PAUSE_S = 0.02
 LONGEST_PAUSE_S = 0.5
@@ -111,6 +112,8 @@ class Failover[C: Connection]:
         self._addresses = tuple(addresses)
         self._connect = connect
         self.timeout_ms = timeout_ms
+        self.waits_for_quorum = True
+        """If False, a call that a node has refused for lack of a quorum ends once each node has been asked."""
         self._limits_only_silence = limits_only_silence
         self._progressed_at_s = -inf
         """When the last attempt made progress. Known only with `limits_only_silence`."""
@@ -203,7 +206,9 @@ class Failover[C: Connection]:
                 needed_s = 0.0 if repeatable else waited_s
                 if isinstance(error, Overloaded):
                     needed_s = OVERLOAD_MARGIN * (self._now_s() - asked_at_s)
-                if self._now_s() + pause_s + needed_s >= ends_at_s:
+                has_asked_all = failures >= len(self._addresses)
+                is_hopeless = not self.waits_for_quorum and has_asked_all and NO_QUORUM in cause.message
+                if is_hopeless or self._now_s() + pause_s + needed_s >= ends_at_s:
                     if failures > 1 and self._has_met_one:
                         cause.message += f" (attempt {failures} in {self._now_s() - begun_s:.1f} s)"
                     raise cause from cause.__cause__

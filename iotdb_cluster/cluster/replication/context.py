@@ -17,7 +17,7 @@ from iotdb_cluster.system.machine_memory import Memory
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.helpers.passwords import Hasher
 from iotdb_cluster.types.identity import Node, NodeId, address_text
-from iotdb_cluster.types.membership import majority_of
+from iotdb_cluster.types.membership import NO_QUORUM, majority_of
 
 PROBE_ROUND_MS = 1_000
 """The interval and timeout of the probes between nodes, unless the election timeout is longer."""
@@ -119,7 +119,7 @@ class Context:
             return ""
         hosts = ", ".join(address_text(node.meta_address) for node in map(self.address_book.find, silent) if node)
         return (
-            f". There is no quorum, because the group has no response from {len(silent)} of its {len(voters)} nodes "
+            f". {NO_QUORUM}, because the group has no response from {len(silent)} of its {len(voters)} nodes "
             f"({hosts}): start them, or check the network"
         )
 

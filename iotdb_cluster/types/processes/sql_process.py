@@ -17,6 +17,8 @@ TLS_REQUEST = 80_877_103
 GSS_REQUEST = 80_877_104
 """The codes with which a client of the port asks for encryption."""
 
+BROWSER_OPTION = "for_browser"
+"""The startup option with which the gateway says that its client is a browser, which waits for no lost quorum."""
 ARROW_OPTION = "iotdb_arrow_results"
 """The startup option with which a client gets each schema and batch as a CopyData message in Arrow's IPC format."""
 

@@ -338,7 +338,7 @@ def test_a_set_point_from_before_the_range_is_in_the_chart_and_if_held_in_the_do
     page = visit(http, chart_of(oven, "target", "actual", "note") + hour, timezone_id="Europe/Berlin")
     expect(page.locator(".panel .keys", has_text="target")).to_contain_text("last value 860, from 2023-11-13 23:13:20")
     expect(page.locator(".zone")).to_have_text("Europe/Berlin")
-    times = [[f"2023-11-14T23:13:{second}.000", "UTC+01:00"] for second in (20, 21, 22)]
+    times = [[f"2023-11-14 23:13:{second}.000", "UTC+01:00"] for second in (20, 21, 22)]
     assert [[*times[1], "", "855.5", ""], [*times[2], "", "", note]] == downloaded(page)
 
     page.get_by_label("Hold values of target").click()
@@ -369,10 +369,10 @@ def test_a_download_has_the_figures_of_each_whole_interval_of_the_local_clock(
 
     interval.select_option("Per hour")
     assert [
-        ["2024-10-27T00:00:00.000", "UTC+02:00", "0", "0.5", "1", "20", "80", "100", "'=b,c"],
-        ["2024-10-27T01:00:00.000", "UTC+02:00", "2", "2.5", "3", "100", "100", "100", ""],
-        ["2024-10-27T02:00:00.000", "UTC+02:00", "4", "4.5", "5", "60", "60", "60", "d"],
-        ["2024-10-27T02:00:00.000", "UTC+01:00", "6", "6.5", "7", "60", "60", "60", ""],
+        ["2024-10-27 00:00:00.000", "UTC+02:00", "0", "0.5", "1", "20", "80", "100", "'=b,c"],
+        ["2024-10-27 01:00:00.000", "UTC+02:00", "2", "2.5", "3", "100", "100", "100", ""],
+        ["2024-10-27 02:00:00.000", "UTC+02:00", "4", "4.5", "5", "60", "60", "60", "d"],
+        ["2024-10-27 02:00:00.000", "UTC+01:00", "6", "6.5", "7", "60", "60", "60", ""],
     ] == downloaded(page)
     for name, start, figures in (
         ("day", "2024-10-27", ["0", "24.5", "49"]),
@@ -380,7 +380,7 @@ def test_a_download_has_the_figures_of_each_whole_interval_of_the_local_clock(
         ("month", "2024-10-01", ["0", "25.5", "51"]),
     ):
         interval.select_option(f"Per {name}")
-        assert [[f"{start}T00:00:00.000", "UTC+02:00", *figures]] == [row[:5] for row in downloaded(page)]
+        assert [[f"{start} 00:00:00.000", "UTC+02:00", *figures]] == [row[:5] for row in downloaded(page)]
 
     page.get_by_label("From").fill("2024-01-01")
     page.keyboard.press("Enter")
@@ -884,7 +884,11 @@ def test_another_user_gets_neither_statements_nor_series_of_the_first(
 
 
 def test_an_operator_sees_which_nodes_are_lost(visit: Visit, tmp_path: Path) -> None:
-    with running(new_nodes(tmp_path, 3)) as nodes, gateway([nodes[0].client_address]) as http:
+    with (
+        running(new_nodes(tmp_path, 3)) as nodes,
+        sql_port(nodes[0]) as port,
+        gateway([node.client_address for node in nodes], pg_address=(IP, port.number)) as http,
+    ):
         page = visit(http, "/#cluster")
         expect(page.locator(".health")).to_have_text("healthy")
         expect(page.locator(".node-card .lamp.good")).to_have_count(3)
@@ -901,6 +905,17 @@ def test_an_operator_sees_which_nodes_are_lost(visit: Visit, tmp_path: Path) -> 
         expect(regions.locator(".member.down")).to_have_text([f"{address} down"] * 2)
         nodes[1].stop()
         expect(page.locator(".health")).to_have_text("unavailable (1 of 3 nodes)")
+        # Statements that waited for their timeout would take all connections of the browser.
+        page.get_by_role("link", name="Admin").click()
+        expect(page.get_by_role("button", name="Refresh")).to_be_enabled(timeout=30_000)
+        expect(page.get_by_label("TTLs")).to_contain_text("There is no quorum")
+        expect(page.locator(".health")).to_have_text("unavailable (1 of 3 nodes)")
+        page.get_by_role("link", name="SQL").click()
+        run(page, "INSERT INTO root.plant.d(time, v) VALUES (now(), 1)")
+        expect(page.locator(".output").get_by_role("alert")).to_contain_text("There is no quorum", timeout=30_000)
+        page.get_by_label("Dialect").select_option("standard")
+        run(page, "SELECT count(*) FROM information_schema.tables")
+        expect(page.locator(".output").get_by_role("alert")).to_contain_text("There is no quorum", timeout=30_000)
 
 
 def test_the_cluster_page_names_nodes_by_address_and_uses_plain_words(visit: Visit, http: Http) -> None:

@@ -100,7 +100,8 @@ def test_a_search_finds_aliases_tags_and_attributes(http: Http, session: Session
     assert {"TT101": ["hall=north"]} == search("hall=north") == search('Hall = "north"')
     assert {} == search("floor=north")
     assert ["TT101"] == list(search('"the pipe"')) == list(search("north, inlet")) == list(search("north,inlet"))
-    assert {} == search("description") == search("inlet tt102")
+    assert {"TT101": ["hall=north"]} == search("hall") == search("hall north")
+    assert {} == search("inlet tt102")
 
 
 @pytest.mark.parametrize("dialect", ["current", "2020"])

@@ -32,6 +32,7 @@ def overview(surveyor: Surveyor, call: Call) -> Response:
     nodes = {
         node: {
             "version": report.version,
+            "gateway_url": report.gateway_url,
             "disk_free_bytes": report.disk_free_bytes,
             "disk_reserve_bytes": report.disk_reserve_bytes,
             "checks": {check.name: check.fault(report) for check in READY},

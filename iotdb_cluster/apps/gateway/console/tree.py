@@ -60,24 +60,42 @@ def search(call: Call) -> Response:
     sees why a series was found.
 
     Whitespace, `*`, `/`, commas and semicolons separate words, and quotes around them are ignored. Other punctuation
-    inside a word matches any punctuation, so `TI-4711` finds `TI_4711`. If the text has `=`, the labels of tags and
-    attributes are `key=value`.
+    inside a word matches any punctuation, so `TI-4711` finds `TI_4711`. If the text has `=`, or if nothing matches
+    otherwise, the labels of tags and attributes are `key=value`.
     """
     text = "=".join(part.strip() for part in _folded(call.parameter("text")).split("="))
     words = [_pattern_of(word.strip(_QUOTES)) for word in _WORD.findall(text)]
-    matches: dict[str, list[str]] = {}
     # Only the current dialect lists labels.
     with call.session(timeout_ms=TIMEOUT_MS, for_user_sql=True, kind=ClientKind.LIBRARY) as session:
-        for path, labels in _labelled_series(session, with_keys="=" in text):
-            missing = _words_outside(path, words)
-            if all(any(word.search(_folded(label)) for label in labels) for word in missing):
-                matches[path] = [label for label in labels if any(word.search(_folded(label)) for word in missing)]
+        matches = _matches(session, words, needs_keys="=" in text)
     paths = sorted(matches, key=lambda path: _natural(_folded(path)))
     page = [{"names": _names(path), "is_series": True, "labels": matches[path]} for path in paths[_page(call)]]
     return JSONResponse({"rows": page, "total": len(paths)})
 
 
-def _labelled_series(session: InternalSession, *, with_keys: bool) -> Iterator[tuple[str, list[str]]]:
+def _matches(session: InternalSession, words: list[re.Pattern[str]], *, needs_keys: bool) -> dict[str, list[str]]:
+    """Return the paths of the matching series, each with the labels that explain the match."""
+    by_values: dict[str, list[str]] = {}
+    by_pairs: dict[str, list[str]] = {}
+    for path, values, pairs in _labelled_series(session):
+        missing = _words_outside(path, words)
+        # Many series share a key such as `unit`, so matches of keys would bury those of paths and values.
+        if not needs_keys and (found := _labels_with(missing, values)) is not None:
+            by_values[path] = found
+        elif not by_values and (found := _labels_with(missing, pairs)) is not None:
+            by_pairs[path] = found
+    return by_values or by_pairs
+
+
+def _labels_with(words: list[re.Pattern[str]], labels: list[str]) -> list[str] | None:
+    """Return the labels that contain one of the words, or None if some word is in no label."""
+    if not all(any(word.search(_folded(label)) for label in labels) for word in words):
+        return None
+    return [label for label in labels if any(word.search(_folded(label)) for word in words)]
+
+
+def _labelled_series(session: InternalSession) -> Iterator[tuple[str, list[str], list[str]]]:
+    """Yield the path of each series, with its labels without their keys, and with them."""
     # Similar devices have the same labels, so their JSON is parsed once.
     labels_of = lru_cache(_CACHED_LABELS)(_labels_of)
     with session.query("SHOW TIMESERIES") as listed:
@@ -88,13 +106,13 @@ def _labelled_series(session: InternalSession, *, with_keys: bool) -> Iterator[t
                 for name in ("Alias", "Tags", "Attributes")
             ]
             for path, alias, tags, attributes in zip(paths, *columns, strict=True):
-                yield path, labels_of(alias, tags, attributes, with_keys=with_keys)
+                yield path, *labels_of(alias, tags, attributes)
 
 
-def _labels_of(alias: str | None, tags: str | None, attributes: str | None, *, with_keys: bool) -> list[str]:
+def _labels_of(alias: str | None, tags: str | None, attributes: str | None) -> tuple[list[str], list[str]]:
     pairs = [pair for text in (tags, attributes) if text for pair in json.loads(text).items()]
-    values = [f"{key}={value}" if with_keys else value for key, value in pairs]
-    return [name_of(alias), *values] if alias else values
+    names = [name_of(alias)] if alias else []
+    return [*names, *(value for _, value in pairs)], [*names, *(f"{key}={value}" for key, value in pairs)]
 
 
 def _pattern_of(word: str) -> re.Pattern[str]:

@@ -19,11 +19,11 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.dates.posix_zones import posix_name
 from iotdb_cluster.types.dialect import REMOTE_CLIENT
 from iotdb_cluster.types.processes.gateway_proof import forwarded_for
-from iotdb_cluster.types.processes.sql_process import ARROW_OPTION
+from iotdb_cluster.types.processes.sql_process import ARROW_OPTION, BROWSER_OPTION
 
 _DEFAULT_DATABASES = ("postgres", "root")
 """The database names that put all databases on the search path. Tools use `postgres` if the user names none."""
-_NO_VARIABLES = (ARROW_OPTION, REMOTE_CLIENT, *forwarded_for("", ""), "client_encoding")
+_NO_VARIABLES = (ARROW_OPTION, BROWSER_OPTION, REMOTE_CLIENT, *forwarded_for("", ""), "client_encoding")
 """The startup options that are not applied as session variables.
 
 A `client_encoding` is ignored, because the port reports UTF8 to the client after the login, and the client then
@@ -47,6 +47,7 @@ def open_node_session(
         session.set_login_options(
             forwarded=forwarded_for(client, key) if key else {}, is_remote=REMOTE_CLIENT in request.options
         )
+        session.default_route.waits_for_quorum = BROWSER_OPTION not in request.options
         tls = tls_for((node.name, node.port))
         session.set_tls(tls and replace(tls, host=node.name))
         session.open()
