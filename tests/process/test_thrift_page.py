@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import socket
 import subprocess
 import sys
@@ -18,6 +19,8 @@ from tests.project.pages import PROJECT, Reader
 from tests.project.tagged_examples import tagged_examples
 
 pytestmark = pytest.mark.process
+
+PASSWORD = "choose your own"
 
 
 def test_the_readme_removes_a_node_of_a_local_cluster_with_thriftpy2(tmp_path):
@@ -47,19 +50,20 @@ def test_the_scripts_start_three_nodes_add_a_fourth_and_remove_it(tmp_path):
     reader = Reader(tmp_path, {"127.0.0.": network}, {"IOTDB_PYTHON": sys.executable})
 
     reader.run(start)
-    with Session(f"{network}1:55560") as session:
+    with Session(f"{network}1:55560", password=PASSWORD) as session:
         session.insert_row("root.plant.press", 1, ["temperature"], [21.5])
-    reader.run(add)
+    said = reader.run(add)
 
     # Each node has a gateway and a PostgreSQL port of its own.
     for host in (f"{network}{number}" for number in "1234"):
         wait_for(lambda host=host: is_listening(host, 18080) and is_listening(host, 15432), f"all ports of {host}")
     with urllib.request.urlopen(f"http://{network}4:18080/readyz", timeout=60) as response:
         assert 200 == response.status
-    with psycopg.connect(host=f"{network}4", port=15432, user="root", password="root", dbname="plant") as connection:
+    with psycopg.connect(host=f"{network}4", port=15432, user="root", password=PASSWORD, dbname="plant") as connection:
         assert [(21.5,)] == connection.execute("SELECT temperature FROM plant.press").fetchall()
 
-    reader.run(remove_and_stop)
+    said += reader.run(remove_and_stop)
+    assert ("joining: " in said, "leaving: " in said, re.search(r"\b(slots?|ring)\b", said)) == (True, True, None), said
     directories = sorted((tmp_path / "run").iterdir())
     assert 4 == len(directories)
     wait_for(lambda: not any(map(running_pid, directories)), "the removed node exits, too")
