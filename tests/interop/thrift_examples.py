@@ -1,18 +1,19 @@
-"""Builds the programs of thrift/examples as docs/thrift.md says, and gives them clusters to call."""
+"""Builds the programs of thrift/examples as docs/thrift.md says, and gives them a cluster to call."""
 
 import itertools
 import os
 import re
 import shlex
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import cache
 from pathlib import Path
 
 from iotdb_cluster.cli.local.authority import Authority
-from iotdb_cluster.cli.local.stop_node import running_pid, stop_node
+from iotdb_cluster.cli.local.stop_node import has_exited, running_pid, stop_node
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.server.node.configuration.config import YAML_NAME, load
 from iotdb_cluster.server.node.configuration.config_text import with_settings
@@ -23,6 +24,8 @@ from tests.project.pages import PROJECT, Reader
 PAGE = PROJECT / "docs" / "thrift.md"
 PASSWORD = "chosen for the examples"
 META_PORT, CLIENT_PORT = 9003, 55560
+NO_CACHE = {"PYTHONDONTWRITEBYTECODE": "1"}
+"""Keeps Python from writing below thrift/, all of which is copied into the wheel."""
 
 
 @cache
@@ -38,73 +41,76 @@ def built(language: str) -> list[str]:
     return [sys.executable if word == "python" else word for word in run]
 
 
-def run_example(language: str, environment: Mapping[str, str], *arguments: object) -> subprocess.CompletedProcess[str]:
+def start_example(language: str, environment: Mapping[str, str], *arguments: object, **options) -> subprocess.Popen:
     command = [*built(language), *map(str, arguments)]
-    return subprocess.run(
-        command, cwd=PROJECT, env={**os.environ, **environment}, capture_output=True, text=True, check=False
-    )
+    return subprocess.Popen(command, cwd=PROJECT, env={**os.environ, **environment, **NO_CACHE}, **options)
+
+
+def run_example(language: str, environment: Mapping[str, str], *arguments: object) -> subprocess.CompletedProcess[str]:
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "encoding": "utf-8"}
+    with start_example(language, environment, *arguments, **pipes) as example:
+        output, errors = example.communicate()
+    return subprocess.CompletedProcess(example.args, example.returncode, output, errors)
 
 
 class Cluster:
-    """Three nodes from `iotdb-cluster init`, on loopback addresses of their own.
+    """Three nodes from `iotdb-cluster init --tls`, on loopback addresses of their own.
 
-    With TLS, it needs its secret as a cluster on a real network does. Without TLS, it has no secret.
+    It needs its secret as a cluster on a real network does.
     """
 
-    def __init__(self, directory: Path, *, has_tls: bool) -> None:
-        self.directory, self.has_tls = directory, has_tls
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
         self.network = own_network()
-        self.host = f"{self.network}1"
+        self.hosts = [f"{self.network}{number}" for number in "123"]
+        """The members, oldest first. The first one is never removed."""
         self.environment = {"IOTDB_PASSWORD": PASSWORD}
         """What an example needs to call this cluster."""
         self._shell = Reader(directory, {}, {}).shell
         self._new_hosts = (f"{self.network}{number}" for number in itertools.count(4))
 
     def start(self) -> None:
-        hosts = [f"{self.network}{number}" for number in "123"]
-        self._shell(f"iotdb-cluster init {' '.join(hosts)} --password '{PASSWORD}' {'--tls' * self.has_tls}")
-        access = {} if self.has_tls else {"cluster_secret": "", "open_cluster_ports": "true"}
-        for host in hosts:
+        self._shell(f"iotdb-cluster init {' '.join(self.hosts)} --password '{PASSWORD}' --tls")
+        for host in self.hosts:
             file = self.directory / host / "conf" / YAML_NAME
             # The gateway and the PostgreSQL port would only cost time here.
-            file.write_bytes(with_settings(file, {"http_port": 0, "pg_port": 0, **access}))
-        self._shell("".join(f"iotdb-cluster start -d -c {host}/conf & " for host in hosts) + "wait")
-        if self.has_tls:
-            self._shell("iotdb-cluster cert --client examples")
-            files = self.directory / "authority" / "client-examples"
-            self.environment |= {
-                "IOTDB_CLUSTER_SECRET": load(self.directory / self.host / "conf").settings.cluster_secret,
-                "IOTDB_CA_FILE": str(files / "ca.pem"),
-                "IOTDB_CERT_FILE": str(files / "client.pem"),
-                "IOTDB_KEY_FILE": str(files / "client.key"),
-            }
-        wait_for(lambda: len(self.members()) == 3, "three nodes serve")
+            file.write_bytes(with_settings(file, {"http_port": 0, "pg_port": 0}))
+        self._shell("".join(f"iotdb-cluster start -d -c {host}/conf & " for host in self.hosts) + "wait")
+        self._shell("iotdb-cluster cert --client examples")
+        files = self.directory / "authority" / "client-examples"
+        self.environment |= {
+            "IOTDB_CLUSTER_SECRET": load(self.directory / self.hosts[0] / "conf").settings.cluster_secret,
+            "IOTDB_CA_FILE": str(files / "ca.pem"),
+            "IOTDB_CERT_FILE": str(files / "client.pem"),
+            "IOTDB_KEY_FILE": str(files / "client.key"),
+        }
 
     def session(self) -> InternalSession:
-        ca_file = self.environment.get("IOTDB_CA_FILE")
-        return InternalSession(f"{self.host}:{CLIENT_PORT}", password=PASSWORD, ca_file=ca_file)
+        addresses = [f"{host}:{CLIENT_PORT}" for host in self.hosts]
+        return InternalSession(addresses, password=PASSWORD, ca_file=self.environment["IOTDB_CA_FILE"])
 
-    def members(self) -> list[str]:
-        """The addresses of the nodes, as the first one knows them."""
-        with self.session() as session:
-            return sorted(node.ip for node in session.report().members)
+    def switch_off(self, host: str) -> None:
+        """Kill a node, unless it has exited already."""
+        if pid := running_pid(self.directory / host / "data"):
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+            wait_for(lambda: has_exited(pid), f"{host} is dead")
 
-    @contextmanager
-    def fourth_node(self) -> Iterator[str]:
-        """Add a node, and yield its address. The caller removes it; afterwards it must exit, and be no member."""
+    def switch_on(self, host: str) -> None:
+        self._shell(f"iotdb-cluster start -d -c {host}/conf")
+
+    def begin_to_add(self) -> tuple[str, subprocess.Popen[str]]:
+        """Run `add-node.sh -d` for a new node, without waiting. Return the node's address, and the script's process."""
         host = next(self._new_hosts)
         conf = self.directory / host / "conf"
         conf.mkdir(parents=True)
-        (conf / YAML_NAME).write_bytes(
-            with_settings(self.directory / self.host / "conf" / YAML_NAME, {"local_ip": host})
-        )
-        if self.has_tls:
-            Authority(self.directory / "authority").issue(conf / "tls", hosts=[host])
-        self._shell(f"iotdb-cluster add -d -c {conf}")
-        assert host in self.members()
-        yield host
-        wait_for(lambda: not running_pid(self.directory / host / "data"), f"{host} exits")
-        wait_for(lambda: host not in self.members(), f"{host} is no member")
+        first_file = self.directory / self.hosts[0] / "conf" / YAML_NAME
+        (conf / YAML_NAME).write_bytes(with_settings(first_file, {"local_ip": host}))
+        Authority(self.directory / "authority").issue(conf / "tls", hosts=[host])
+        self.hosts.append(host)
+        command = [PROJECT / "sbin" / "add-node.sh", "-d", "-c", conf]
+        environment = os.environ | {"IOTDB_PYTHON": sys.executable}
+        return host, subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True)
 
 
 def stop_nodes_in(directory: Path) -> None:
@@ -114,8 +120,8 @@ def stop_nodes_in(directory: Path) -> None:
 
 
 @contextmanager
-def running_cluster(directory: Path, *, has_tls: bool) -> Iterator[Cluster]:
-    cluster = Cluster(directory, has_tls=has_tls)
+def running_cluster(directory: Path) -> Iterator[Cluster]:
+    cluster = Cluster(directory)
     try:
         cluster.start()
         yield cluster

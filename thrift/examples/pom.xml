@@ -1,4 +1,4 @@
-<!-- The libraries of Example.java. The Makefile sets both properties. -->
+<!-- The libraries of Client.java. The Makefile sets both properties. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>example</groupId>
