@@ -284,8 +284,9 @@ class HeldValues:
     # ---- steps within a cell
 
     def _add_runs(self, rows: Positions, runs: CellRuns, points: _Points) -> None:
-        if self._large is not None:
-            _add_by_series(self._large, rows, runs.begins, points)
+        def rows_of(places: Positions) -> Positions:
+            return rows[runs.run_of(places)]
+
         steps, held = runs.steps(self.max_gap)
         earlier, later = points.take(slice(-1)), points.take(slice(1, None))
         if not earlier.has_value.all():
@@ -295,7 +296,12 @@ class HeldValues:
         earlier.exists[runs.lasts[:-1]] = False
         at = rows, runs.cells + 1
         with np.errstate(over="ignore", invalid="ignore"):  # infinity and NaN are valid results
-            amounts = self._of_steps(earlier, later, steps, lambda places: rows[runs.run_of(places)])
+            if self._large is None:
+                amounts = self._of_steps(earlier, later, steps, rows_of)
+            else:
+                # This is `_rises`, without finding the large steps a second time.
+                earlier.exists[_add_by_series(self._large, rows, runs.begins, points)[1:]] = False
+                amounts = self._counted(earlier, later, rows_of).rises
             self._amounts[at] += runs.sums(amounts)
             self._held[at] += held
             self._begin_runs(at, points.take(runs.begins))
@@ -398,8 +404,9 @@ class HeldValues:
         return np.where(held > 0, values * held, 0.0), held
 
 
-def _add_by_series(large: LargeSteps, rows: Positions, begins: Positions | None, points: _Points) -> None:
-    """Pass on the points of several series. `rows` has the row of each run at `begins`, or else of each point."""
-    if len(rows):
-        (firsts,) = np.diff(rows, prepend=-1).nonzero()
-        large.add(rows[firsts], firsts if begins is None else begins[firsts], points.times, points.values)
+def _add_by_series(large: LargeSteps, rows: Positions, begins: Positions | None, points: _Points) -> Mask:
+    """Pass several series to `LargeSteps.add`. `rows` has the row of each run at `begins`, or else of each point."""
+    if not len(rows):
+        return np.zeros(0, np.bool_)
+    (firsts,) = np.diff(rows, prepend=-1).nonzero()
+    return large.add(rows[firsts], firsts if begins is None else begins[firsts], points.times, points.values)

@@ -43,11 +43,11 @@ _HELD_MIN = 4_096
 
 def is_large(earlier: Values, later: Values) -> Mask:
     """Return a mask of the steps that may be doubtful."""
-    with np.errstate(over="ignore", invalid="ignore"):
-        size = np.subtract(later, earlier, dtype=np.float64)
-        np.abs(size, out=size)
-        size *= _LARGE_RATIO
-        return size > np.abs(later)
+    with np.errstate(over="ignore", invalid="ignore", divide="ignore"):
+        # This runs for every point, and a second temporary array would take longer than all the arithmetic.
+        share = np.subtract(later, earlier, dtype=np.float64)
+        share /= later
+        return np.abs(share, out=share) > 1 / _LARGE_RATIO
 
 
 class Changes(NamedTuple):
@@ -85,20 +85,24 @@ class LargeSteps:
         self._held_count = 0
         self._held_max = _HELD_MIN
 
-    def add(self, rows: Positions, begins: Positions, times: Times, values: Values) -> None:
-        """Add the next readings of some series. Those of `rows[i]` begin at `begins[i]`, and each row occurs once."""
+    def add(self, rows: Positions, begins: Positions, times: Times, values: Values) -> Mask:
+        """Add the next readings of some series, and return a mask of those that a large step leads to.
+
+        The readings of `rows[i]` begin at `begins[i]`, and each row occurs once.
+        """
         new = ~self._has_points[rows]
         self._has_points[rows] = True
         self._first_times[rows[new]], self._first_values[rows[new]] = times[begins[new]], values[begins[new]]
         self._last_values[rows[new]] = values[begins[new]]
-        earlier = np.concatenate((values[:1], values[:-1]))
-        earlier[begins] = self._last_values[rows]
-        (places,) = (earlier != values).nonzero()
+        large = np.append(np.False_, is_large(values[:-1], values[1:]))
+        large[begins] = is_large(self._last_values[rows], values[begins])
+        is_change = np.append(np.False_, values[:-1] != values[1:])
+        is_change[begins] = self._last_values[rows] != values[begins]
+        (places,) = is_change.nonzero()
         lows = places.searchsorted(begins)
         highs = np.append(lows[1:], len(places))
-        (large,) = is_large(earlier, values).nonzero()
         # The changes at the ends are kept, too, because they may be the neighbours of large steps in other pieces.
-        centres = np.concatenate((places.searchsorted(large), lows - 1, highs))
+        centres = np.concatenate((places.searchsorted(np.flatnonzero(large)), lows - 1, highs))
         is_kept = np.zeros(len(places) + 2 * _REACH + 2, np.bool_)
         for distance in range(2 * _REACH + 1):
             is_kept[centres + 1 + distance] = True
@@ -107,11 +111,13 @@ class LargeSteps:
         owner = begins.searchsorted(at, "right") - 1
         numbers = self._next[rows[owner]] + kept - lows[owner]
         starts = np.where(at == begins[owner], self._last_times[rows[owner]], times[at - 1])
+        earlier = np.where(at == begins[owner], self._last_values[rows[owner]], values[at - 1])
         lasts = np.append(begins[1:], len(times)) - 1
         self._last_times[rows], self._last_values[rows] = times[lasts], values[lasts]
         self._next[rows] += highs - lows
         unset = np.zeros(len(at), np.bool_)
-        self._hold(Changes(rows[owner], numbers, starts, times[at], earlier[at], values[at], unset, unset))
+        self._hold(Changes(rows[owner], numbers, starts, times[at], earlier, values[at], unset, unset))
+        return large
 
     def prepend(self, earlier: LargeSteps) -> None:
         """Take over the readings that another object has got, all of which lie before those of this one."""
