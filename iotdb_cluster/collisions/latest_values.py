@@ -64,6 +64,8 @@ class LatestValues:
         self._horizons: dict[str, int] = {}
         self._unmarked: set[RowsWrite] = set()
         """The batches that have not raised the horizons yet."""
+        self._just_marked: RowsWrite | None = None
+        """A batch that has raised the horizons before it began."""
         self.newest = LEAST_TIME
         """A timestamp that no remembered value exceeds."""
         self._numbers = count()
@@ -115,7 +117,9 @@ class LatestValues:
     def _announce(self, write: Write) -> None:
         """Make sure that the horizons will cover a write."""
         if isinstance(write, RowsWrite):
-            self._unmarked.add(write)
+            if write is not self._just_marked:
+                self._unmarked.add(write)
+            self._just_marked = None
         elif isinstance(write, RowWrite) and write.newest >= self._horizons.get(write.device, LEAST_TIME):
             self._horizons[write.device] = write.newest
         self.newest = max(self.newest, write.newest)
@@ -125,19 +129,22 @@ class LatestValues:
             self._mark(write)
         self._unmarked.clear()
 
-    def _mark(self, write: RowsWrite) -> None:
-        """Raise the horizons of a batch's devices."""
+    def _mark(self, write: RowsWrite) -> Times:
+        """Raise the horizons of a batch's devices, and return the horizon that each row has had before."""
         devices = Coded.of(write.devices)
         if len(set(devices.values)) < len(devices.values):
             distinct, numbers = numbered(devices.values)
             devices = Coded(distinct, numbers[devices.codes])
         horizons = self._horizons_of(devices.values)
+        before: Times = horizons[devices.codes]
         np.maximum.at(horizons, devices.codes, write.times)
         self._horizons.update(zip(devices.values, horizons.tolist(), strict=True))
+        return before
 
     def _shrink(self) -> None:
         """Measure the memory again, and forget the oldest writes until at most half of it is used."""
         least_number, horizon_count = 0, len(self._horizons)
+        self._just_marked = None
         while True:
             self._batches.drop_superseded(least_number)
             writes = [*self._rows.measured(), *self._batches.all]
@@ -184,9 +191,15 @@ class LatestValues:
             return False
         return any(write.has_any(device, row.names, time) for write in self._writes_of(device, row.names, time, sender))
 
-    def rows_met_before(self, write: RowsWrite) -> Positions:
-        """Return the rows of a write that has not begun whose device and timestamp a remembered write has, too."""
-        rows = self.are_within_horizons(write).nonzero()[0]
+    def rows_met_before(self, write: RowsWrite, *, will_begin: bool) -> Positions:
+        """Return the rows of a write that has not begun whose device and timestamp a remembered write has, too.
+
+        If the write `will_begin`, it raises the horizons at once, which saves a second visit of each device.
+        """
+        if will_begin:
+            self._mark_all()
+            self._just_marked = write
+        rows = (write.times <= self._mark(write) if will_begin else self.are_within_horizons(write)).nonzero()[0]
         if not len(rows) or not (others := self._batches_near(write, rows, 0)):
             return NO_ROWS
         known = np.sort(np.concatenate([other.row_keys() for other, _, _ in others]))

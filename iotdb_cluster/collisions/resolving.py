@@ -76,7 +76,9 @@ def resolve(
     within, first = _collisions_within(write, rule)
     if first and not rule.moves:
         return first
-    if memory is None:
+    if memory is None or (
+        write.oldest > max(memory.newest, memory.timelines.newest) and not first and not len(rule.unsure)
+    ):
         return CLEAN
     second, stored = rule.precision.per_second, None
     seen, reach = NO_ROWS, 2 * second
@@ -160,7 +162,7 @@ def _collisions_with_memory(
         return NO_ROWS, None
     if stored is None and rule.replaces is True and not write.has_rests and not memory.has_pending_rests:
         return NO_ROWS, None
-    rows = memory.rows_met_before(write)
+    rows = memory.rows_met_before(write, will_begin=rule.moves)
     if not len(rows):
         return NO_ROWS, None
     row_of, names = write.cells(rows)

@@ -96,7 +96,7 @@ class LatestLines:
                     if time != now:
                         sent = DeviceLine(device, given.line._replace(time_ns=time * unit_ns))
                 write = RowWrite(device, time, rest_ns, names, values, user)
-                if has_time and memory.may_collide(write):
+                if has_time and time <= memory.newest and memory.may_collide(write):
                     continue
                 write.now = now
                 memory.begin(write)
