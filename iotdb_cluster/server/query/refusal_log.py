@@ -42,7 +42,7 @@ class _Key(NamedTuple):
 
 
 class RefusalLog:
-    """The recently refused writes, counted by user, address and cause.
+    """The recently refused writes, counted by user, address and cause, and the values that had to move instead.
 
     Any thread may use the log. Causes that differ only in their numbers share an entry. The least recently used entry
     is evicted first. If a client or the failed logins have reached their own limit, one of their entries is evicted.

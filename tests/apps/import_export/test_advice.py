@@ -136,6 +136,7 @@ OFFERS = {
         csv('"Time, GMT-07:00",x', "2020-07-01 10:00,1", "2020-11-01 01:30,2", "2020-11-01 01:30,3"), "",
         {"--time-zone=America/Los_Angeles": (
             "", points("x", "2020-07-01 17:00", "2020-11-01 08:30", "2020-11-01 09:30")),
+         "--keep-all": ("", points("x", "2020-07-01 17:00", "2020-11-01 08:30", "2020-11-01 08:30:00.001")),
          "--keep-last": ("", {"x": dict(zip(ms("2020-07-01 17:00", "2020-11-01 08:30"), [1, 3], strict=True))})}),
     "no summer time, in autumn": (
         csv("Timezone: Europe/Berlin\ntime,x", *(f"2024-10-27 {clock},{n}" for n, clock in enumerate(NIGHT, 1))), "",
@@ -148,7 +149,8 @@ OFFERS = {
          "--time-column 'time'": ("", points("x", A, f"{A}:01"))}),
     "milliseconds beside a named time": (
         MILLISECONDS, "--time-column 1",
-        {"--time-column 'time' --time-column 'ms'": ("", JOINED), "--keep-last": ("", {"x": {TWO[0]: 2}})}),
+        {"--time-column 'time' --time-column 'ms'": ("", JOINED), "--keep-last": ("", {"x": {TWO[0]: 2}}),
+         "--keep-all": ("", {"x": {TWO[0]: 1, TWO[0] + 1: 2}})}),
     "two columns of times": (
         csv("x,from,to", f"1,{A},{B}", f"2,{B},{C}"), "",
         {"--time-column 'from'": ("", points("x", A, B)), "--time-column 'to'": ("", points("x", B, C))}),
@@ -157,7 +159,8 @@ OFFERS = {
         {"--time-zone=+01:00": ("", points("x", "2024-03-31 01:30", "2024-03-31 03:00")),
          f"--time-zone={BERLIN}": ("", points("x", "2024-03-31 01:30", "2024-03-31 02:00"))}),
     "lines with the same time": (
-        f"m x=1 {TWO[0]}\nm x=2 {TWO[0]}\n", "", {"--keep-last": ("", {"m.x": {TWO[0]: 2}})}),
+        f"m x=1 {TWO[0]}\nm x=2 {TWO[0]}\n", "",
+        {"--keep-all": ("", {"m.x": {TWO[0]: 1, TWO[0] + 1: 2}}), "--keep-last": ("", {"m.x": {TWO[0]: 2}})}),
     "a fraction without a unit": (
         MILLISECONDS.replace("ms", "part"), "--time-column 1 --time-column 2 --time-format '%Y-%m-%d %H:%M:%S %f'",
         {"--names": ("time,ms,x", JOINED), "--time-column": ("time --time-column ms --names time,ms,x", JOINED)}),
@@ -168,6 +171,7 @@ OFFERS = {
     "a device with an apostrophe in its heading": (
         csv("time,pump's no,x", f"{A},7,1", f"{A},8,1", f"{B},7,2", f"{B},8,2"), "",
         {"--device-column 'pump'\\''s no'": ("", points("7.x", A, B) | points("8.x", A, B)),
+         "--keep-all": ("", {"x": {TWO[0]: 1, TWO[0] + 1: 1, TWO[1]: 2, TWO[1] + 1: 2}}),
          "--keep-last": ("", points("x", A, B))}),
     "a device for each row": (
         csv("id,time,value", *(f"r{n},{A}:{n:02},{n + 1}" for n in range(12))), "",
