@@ -19,7 +19,7 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.periods import decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record
-from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest, RenameResponse
+from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest, RenameResponse, ResultColumn
 from iotdb_cluster.types.path_pairs import PathPair
 
 A, B = "00000006 726f6f742e61", "00000006 726f6f742e62"
@@ -72,6 +72,14 @@ def test_the_section_of_a_meta_snapshot():
         (
             RenameResponse(rename_id=7, revision=9, is_outdated=True, pipes=("root.a",), idle_pipes=("root.b",)),
             f"0a0006 {SEVEN} 0a0007 {NINE} 020008 01 0f0009 0b 00000001 {A} 0f000a 0b 00000001 {B} 00",
+        ),
+        (
+            RenameRequest(RenameAction.LIST_RESULT_COLUMNS, query="root.a", schemas=b"root.b"),
+            f"080001 00000014 0b0014 {A} 0b0015 {B} 00",
+        ),
+        (
+            RenameResponse(columns=(ResultColumn("root.a", ("root.b",), ("root.b",)),), keeps_devices_apart=True),
+            f"0f0014 0c 00000001 0b0001 {A} 0f0002 0b 00000001 {B} 0f0003 0b 00000001 {B} 00 020015 01 00",
         ),
     ],
 )

@@ -43,6 +43,8 @@ class RenameAction(IntEnum):
     """Record that the rename `rename_id` has ended."""
     LIST_OWED_DELETES = 12
     """Return the `names` of continuous queries, and the `pipes`, that have yet to follow a DELETE of `pairs`."""
+    LIST_RESULT_COLUMNS = 20
+    """Return the `columns` that the continuous query `query` would have if exactly the series in `schemas` existed."""
 
 
 @dataclass(frozen=True)
@@ -60,6 +62,19 @@ class RenameRequest:
     rename_id: Annotated[int, 10] = 0
     revision: Annotated[int, 11] = 0
     """The revision of the rename (`cluster/metagroup/renames.py`) under which the command has read the points."""
+    query: Annotated[str, 20] = ""
+    schemas: Annotated[bytes, 21] = b""
+
+
+@dataclass(frozen=True)
+class ResultColumn:
+    """A series to which a continuous query writes."""
+
+    path: Annotated[str, 1]
+    reads: Annotated[tuple[str, ...], 2]
+    """The series on which its results depend."""
+    selected: Annotated[tuple[str, ...], 3]
+    """The series whose values it shows: `reads` without those that only the conditions use."""
 
 
 @dataclass(frozen=True)
@@ -78,3 +93,6 @@ class RenameResponse:
     pipes: Annotated[tuple[str, ...], 9] = ()
     idle_pipes: Annotated[tuple[str, ...], 10] = ()
     """Those of `pipes` that have no sender now."""
+    columns: Annotated[tuple[ResultColumn, ...], 20] = ()
+    keeps_devices_apart: Annotated[bool, 21] = False
+    """True if the `columns` of a device do not depend on the other devices."""

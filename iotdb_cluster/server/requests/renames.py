@@ -30,11 +30,12 @@ from iotdb_cluster.errors import (
 from iotdb_cluster.pending import gather
 from iotdb_cluster.protocol.payloads.plans import decode_plan
 from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest, RenameResponse
-from iotdb_cluster.protocol.payloads.schemas import encode_schemas
+from iotdb_cluster.protocol.payloads.schemas import decode_schemas, encode_schemas
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.audit import audited
+from iotdb_cluster.server.requests.continuous.result_columns import list_result_columns
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock
 from iotdb_cluster.server.requests.owed_deletes import find_owed_deletes, report_all_changes
 from iotdb_cluster.server.requests.rename_records import end_if_emptied, enter_change, fresh_renames
@@ -107,10 +108,7 @@ class RenameStep:
             case RenameAction.END:
                 await self._watch().end()
             case RenameAction.CHANGE_PROPERTIES:
-                for data in request.plans:
-                    path = _decoded(data, ChangePropertiesPlan).path
-                    check_series(path)
-                    await self._writes.execute(PlanKind.CHANGE_PROPERTIES, path, data, node.context.write_deadline())
+                await gather([self._change_properties(data) for data in request.plans])
             case RenameAction.DROP:
                 await self._drop_if_empty()
             case RenameAction.RECOMPUTE:
@@ -129,9 +127,16 @@ class RenameStep:
                 renames = node.cluster.ready_state().renames.unfinished
                 recorded = [pair for rename in renames if rename.id == request.rename_id for pair in rename.pairs]
                 return await find_owed_deletes(node, [*recorded, *request.pairs])
+            case RenameAction.LIST_RESULT_COLUMNS:
+                return list_result_columns(node.cluster.ready_state(), request.query, decode_schemas(request.schemas))
             case _:
                 assert_never(request.action)
         return None
+
+    async def _change_properties(self, data: bytes) -> None:
+        path = _decoded(data, ChangePropertiesPlan).path
+        check_series(path)
+        await self._writes.execute(PlanKind.CHANGE_PROPERTIES, path, data, self._node.context.write_deadline())
 
     def _strong_reads(self) -> QueryContext:
         return QueryContext(0, self._node.context.clock, self._node.context.settings, CONSISTENCY_STRONG)

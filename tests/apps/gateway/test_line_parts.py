@@ -58,6 +58,15 @@ def test_a_measurement_is_renamed_with_all_its_parts(db, server, session):
     assert "nothing left" in server.run("rename", f"root.{db}.press", f"root.{db}.stamp", "--yes")
 
 
+def test_a_measurement_with_a_comma_stays_although_it_shares_a_node_with_a_part(db, http, server, session):
+    assert "" == write(http, db, f"press,line=a,old=b v=1 {TIME}\npress,old=b,zone=c v=1 {TIME}")
+    assert "" == write(http, db, rf"press\,old,zone=d v=1 {TIME}")
+    server.run("rename", f"root.{db}.press", f"root.{db}.stamp", "--yes")
+    assert {".stamp,old,zone.b.c.v", ".press,old,zone.d.v"} == {
+        name for name in series_of(session, db) if "zone" in name
+    }
+
+
 def test_a_database_is_renamed_with_its_retention_policies(db, server, session):
     session.execute(f"SET TTL TO root.`{db}@raw` 36500d")
     before = series_of(session, db)
@@ -114,6 +123,15 @@ def test_a_grant_names_the_parts_and_a_user_learns_only_those_that_it_may_list(d
         asked = confirmation_for(internal(user), statement).message
         user.execute(statement)
         assert [(True, False)] * 2 == [("@raw" in text, "machine" in text) for text in (asked, user.warning)]
+
+
+def test_the_2020_dialect_names_the_parts_that_have_series(db, server):
+    with Session(server.address, dialect="2020") as session:
+        for measurement, has_parts in (("press", True), ("pressure", False)):
+            statement = f"DELETE TIMESERIES root.{db}.{measurement}"
+            asked = confirmation_for(internal(session), statement).message
+            session.execute(statement)
+            assert [has_parts] * 2 == ["leaves out" in text for text in (asked, session.warning or "")]
 
 
 def test_an_export_names_the_parts_that_it_leaves_out(db, server, tmp_path):

@@ -287,7 +287,8 @@ def test_the_same_command_finishes_after_a_kill_before_each_change(nodes):
     check_results(scene)
 
 
-def test_the_results_of_all_devices_follow_a_field_that_is_renamed_by_a_pattern():
+def test_the_results_of_all_devices_follow_a_field_that_is_renamed_by_a_pattern(monkeypatch):
+    monkeypatch.setattr("iotdb_cluster.apps.rename.results._SERIES_AT_ONCE", 1)
     scene = plant(FINE)
     before = {device: scene.points(f"root.fine.{device}") for device in ("old", "other")}
     scene.rename("root.raw.*.s", "root.raw.*.t")
