@@ -13,6 +13,7 @@ from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, ValueRefused
 from iotdb_cluster.types.identity import address_text
+from tests.client.internal import internal
 
 DAY_MS = 86_400_000
 
@@ -48,7 +49,7 @@ def warning_of(session, db, statement):
 
 
 def question_of(session, db, statement):
-    found = confirmation_for(session, statement.replace("DB", db))
+    found = confirmation_for(internal(session), statement.replace("DB", db))
     return found and found.message
 
 
@@ -162,7 +163,7 @@ def test_a_user_who_may_not_read_is_still_asked(node, chosen, db):
     chosen.execute(f"CREATE USER {user} 'secret123'")
     chosen.execute(f"GRANT USER {user} PRIVILEGES 'DELETE_TIMESERIES' ON {db}")
     with Session([node.client_address], user, "secret123", dialect=chosen.dialect) as writer:
-        found = confirmation_for(writer, f"DELETE FROM {db}.**")
+        found = confirmation_for(internal(writer), f"DELETE FROM {db}.**")
     assert (3, True) == (found.series, "not counted" in found.message or "could not be counted" in found.message)
 
 
@@ -188,6 +189,6 @@ def test_the_log_has_one_event_for_all_warnings_of_statements(chosen, db):
 
 
 def test_dropping_tag_keys_is_confirmed_although_no_series_matches(default):
-    confirmation = confirmation_for(default, "DROP UNUSED TAG KEYS root.works.*")
+    confirmation = confirmation_for(internal(default), "DROP UNUSED TAG KEYS root.works.*")
     assert confirmation.series
     assert "cannot be undone" in confirmation.message

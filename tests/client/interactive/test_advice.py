@@ -6,6 +6,7 @@ from iotdb_cluster.client.interactive.advice import message_with_hints, notes_fo
 from iotdb_cluster.client.interactive.confirmations import confirmation_for
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import StatusError
+from tests.client.internal import internal
 
 
 @pytest.fixture(scope="module")
@@ -34,14 +35,14 @@ def sessions(node):
 )
 def test_the_series_that_a_statement_would_delete_are_counted(sessions, statement, in_current, in_2020):
     for dialect, series in (("current", in_current), ("2020", in_2020)):
-        found = confirmation_for(sessions[dialect], statement)
+        found = confirmation_for(internal(sessions[dialect]), statement)
         assert series == found.series
         assert f" {series} series" in found.message
 
 
 @pytest.mark.parametrize("statement", ["SELECT * FROM root.works.**", "UNSET TTL TO root.works", "DELETE FROM"])
 def test_other_statements_need_no_confirmation(sessions, statement):
-    assert [None, None] == [confirmation_for(session, statement) for session in sessions.values()]
+    assert [None, None] == [confirmation_for(internal(session), statement) for session in sessions.values()]
 
 
 def advice_on(session, statement):

@@ -5,6 +5,7 @@ import pytest
 from iotdb_cluster.client.interactive.confirmations import confirmation_for
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
+from tests.client.internal import internal
 from tests.nodes.rig import one_node
 from tests.project.followers import send_once
 
@@ -51,7 +52,7 @@ def effects(session, statement):
 def test_a_delete_names_all_tiers_and_the_pipes_of_points_and_results(node, dialect, pattern):
     statement = f"DELETE FROM {pattern} WHERE time >= 0 AND time < 5"
     with Session([node.client_address], dialect=dialect) as session:
-        question = confirmation_for(session, statement).message
+        question = confirmation_for(internal(session), statement).message
         session.execute(statement)
         for text in (question, session.warning):
             assert "change or remove their results in its time range: daily, hourly. A TTL frees space" in text
@@ -96,7 +97,7 @@ def test_a_delete_that_nothing_follows_names_nothing(root, rest):
 
 def test_delete_timeseries_says_that_results_and_the_centre_stay(root):
     root.execute("CREATE TIMESERIES root.plant.old.bar FLOAT")
-    question = confirmation_for(root, "DELETE TIMESERIES root.plant.old.*").message
+    question = confirmation_for(internal(root), "DELETE TIMESERIES root.plant.old.*").message
     root.execute("DELETE TIMESERIES root.plant.old.*")
     for text in (question, root.warning):
         assert "have stored for the series stay: daily, hourly" in text
@@ -111,10 +112,10 @@ def test_whoever_deletes_results_or_a_copy_learns_that_only_a_part_comes_back(ro
 
 def test_a_widening_asks_and_warns_only_if_something_follows_it(root):
     root.execute("CREATE TIMESERIES root.lab.press.strokes INT32")
-    assert confirmation_for(root, "ALTER TIMESERIES root.lab.press.strokes SET DATA TYPE DOUBLE") is None
+    assert confirmation_for(internal(root), "ALTER TIMESERIES root.lab.press.strokes SET DATA TYPE DOUBLE") is None
     root.execute("CREATE TIMESERIES root.plant.counter.n INT32")
     statement = "ALTER TIMESERIES root.plant.counter.n SET DATA TYPE INT64"
-    question = confirmation_for(root, statement).message
+    question = confirmation_for(internal(root), statement).message
     root.execute(statement)
     for text in (question, root.warning):
         assert "widen their results, too, if those need it: daily, hourly" in text
@@ -148,7 +149,7 @@ def test_explaining_needs_the_privilege_of_the_statement_and_changes_nothing(nod
 def test_a_float_that_becomes_a_double_asks_and_warns_with_an_example(root):
     root.execute("CREATE TIMESERIES root.floats.alone.f FLOAT")
     statement = "ALTER TIMESERIES root.floats.alone.f SET DATA TYPE DOUBLE"
-    question = confirmation_for(root, statement).message
+    question = confirmation_for(internal(root), statement).message
     root.execute(statement)
     assert "-999.9 becomes -999.9000244" in question and "-999.9 becomes -999.9000244" in root.warning
     root.execute(statement)
