@@ -80,13 +80,15 @@ def slips_in(dates: Dates, *expressions: Expression | None) -> Slips:
             continue
         if _compares_only_strings(test):
             doubts.append(_doubt_about_strings(test))
+        if test.name not in ORDER_TESTS:
+            continue
         subject, *others = test.arguments
-        for other in others if test.name in ORDER_TESTS else ():
-            if number := _number_beside_date(dates, subject, other):
-                doubts.append(_doubt_about_number(number))
-            elif type(subject) is Time or type(other) is Time:
-                bound = other if type(subject) is Time else subject
-                bare_times += _as_time(bound) if _is_bare(dates, bound) else ()
+        # The values of IN are constants, so one of them stands for all.
+        compared = others[:1] if test.name in ("in", "not in") else others
+        numbers = [_number_beside_date(dates, subject, other) for other in compared]
+        doubts += [_doubt_about_number(number) for number in numbers if number is not None]
+        if Time in map(type, test.arguments):
+            bare_times += [time for each in test.arguments if _is_bare(dates, each) for time in _as_time(each)]
     return Slips(tuple(dict.fromkeys(doubts)), tuple(bare_times)) if doubts or bare_times else NO_SLIPS
 
 
