@@ -692,6 +692,13 @@ service ClientExtension extends rpc.TSIService {
   map<string, string> claimUnits(1: i64 sessionId, 2: map<string, string> units)
 
   /**
+   * From release 0.14 on. Returns those of the devices that count from zero: the newest point of one of their series lies
+   * before 1980. A device is left out if the user may not write to it. For the gateway, which must judge the times of
+   * lines before it cuts off their last digits.
+   */
+  list<string> findRecordings(1: i64 sessionId, 2: list<string> devices)
+
+  /**
    * From format 5 on. `pattern` matches series as in the current dialect. Only series that the user may read count.
    * The version changes with series, databases, tag keys and the user's grants, and is the same on all nodes.
    */

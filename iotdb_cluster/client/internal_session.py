@@ -144,6 +144,13 @@ class InternalSession(BaseSession):
         answer: structs.ClaimedTagKeys = self._call("claimTagKeys", lambda session_id: (session_id, *arguments))
         return answer
 
+    def find_recordings(self, devices: Sequence[str]) -> list[str]:
+        """Return those of some devices whose stored points count from zero. See `findRecordings` in the IDL."""
+        if not self.nodes_check_time_units:  # Delete when the minimum format is 14.
+            return []
+        found: list[str] = self._call("findRecordings", lambda at: (at, devices), check_answer=lambda answer: None)
+        return found
+
     def insert_columns(
         self, groups: Sequence[DeviceColumns] | MixedRows, *, tag_keys_version: int | None = None
     ) -> None:

@@ -1,12 +1,12 @@
 """Distinguishes timestamps that count from the start of a recording from present timestamps in a wrong unit.
 
 Minute 20 of an experiment is 1.2e12 in nanoseconds, and so is the year 2008 in milliseconds. One line cannot tell them
-apart. But a recording also has timestamps that are recent in no unit, such as 0, so the request as a whole can. A
-timestamp is *early* if it lies within ten years of 0, the start of 1970. The *head* of a line is its measurement and
-tags.
+apart. But a recording also has timestamps that are recent in no unit, such as 0, so the request as a whole can, or else
+the stored points. A timestamp is *early* if it lies within ten years of 0, the start of 1970. The *head* of a line
+is its measurement and tags.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from functools import cached_property
 from typing import NamedTuple
 
@@ -17,6 +17,8 @@ from iotdb_cluster.storage.columns.values import Times
 
 Lines = tuple[Sequence[str], Times]
 """The measurement and tags of some lines as text, and their timestamps in the unit in which they were sent."""
+FindStored = Callable[[Sequence[str]], Container[str]]
+"""A function that returns those of some heads whose stored points count from zero."""
 
 
 class _Evidence(NamedTuple):

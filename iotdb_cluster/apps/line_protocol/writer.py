@@ -14,7 +14,7 @@ from iotdb_cluster.apps.line_protocol.parser import Batch, parse
 from iotdb_cluster.apps.line_protocol.paths import DevicePaths
 from iotdb_cluster.apps.line_protocol.values import add_reason
 from iotdb_cluster.client.calls.row_calls import TagKeysChanged
-from iotdb_cluster.client.connections.statuses import is_transient
+from iotdb_cluster.client.connections.statuses import TimeRefused, is_transient
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.collisions.stored_points import StoredPoints
@@ -26,6 +26,7 @@ from iotdb_cluster.types.precision import Precision
 
 _OF_WHOLE_LINES = (StatusCode.NO_PERMISSION_ERROR, StatusCode.OUT_OF_TTL_ERROR, StatusCode.STORAGE_GROUP_ERROR)
 """The status codes that refuse a whole line. Other errors may concern only one of its fields."""
+_ADVICE_ON_PRECISION = ". Otherwise, check that precision names the unit of your times"
 
 
 class RefusedValue(NamedTuple):
@@ -160,7 +161,15 @@ class LineWriter:
         row_errors: list[RequestError] = []
         row_count = 0
         now_ns = time.time_ns()
-        batches = parse(data, precision, now_ns, session.precision, recent_ns=now_ns, is_of_questdb=is_of_questdb)
+        batches = parse(
+            data,
+            precision,
+            now_ns,
+            session.precision,
+            recent_ns=now_ns,
+            find_stored=partial(self._stored_recordings, session, path),
+            is_of_questdb=is_of_questdb,
+        )
         if times_ns is not None:
             batches = (_at_times(batch, times_ns, session.precision) for batch in batches)
         with self.resolving_collisions(session, outcome, user):
@@ -219,7 +228,9 @@ class LineWriter:
         # The cluster refuses a whole row for one value. So the values are sent again, one in a row. That includes the
         # other rows of these devices, or an earlier line would overwrite a later one.
         doubtful_rows = [
-            row for row, error in refused.items() if error.code not in _OF_WHOLE_LINES and row not in failed
+            row
+            for row, error in refused.items()
+            if error.code not in _OF_WHOLE_LINES and not isinstance(error, TimeRefused) and row not in failed
         ]
         doubtful = {rows.devices[row] for row in doubtful_rows}
         is_done = np.ones(len(rows), np.bool_)
@@ -232,9 +243,16 @@ class LineWriter:
             values, origins = rows.take((~is_done).nonzero()[0]).single_values()
             self._write_values(session, path, values, places[~is_done][origins].tolist(), batch, outcome)
         for row, error in errors.items():
-            outcome.refused[batch.line_numbers[row]] = error.message
+            advice = _ADVICE_ON_PRECISION if isinstance(error, TimeRefused) else ""
+            outcome.refused[batch.line_numbers[row]] = error.message + advice
             outcome.codes[batch.line_numbers[row]] = error.code
         return errors
+
+    def _stored_recordings(self, session: InternalSession, path: str, heads: Sequence[str]) -> set[str]:
+        """Return the measurements and tags whose stored points count from the start of a recording."""
+        devices, _ = self.paths.devices(session, path, heads)
+        recordings = set(session.find_recordings(sorted(set(filter(None, devices)))))
+        return {head for head, device in zip(heads, devices, strict=True) if device in recordings}
 
     def _send(self, session: InternalSession, path: str, batch: Batch, outcome: Outcome) -> _Sent:
         """Find the device path for each row's measurement and tags, and send the rows that got one."""

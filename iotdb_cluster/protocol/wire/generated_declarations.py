@@ -258,6 +258,7 @@ SERVICES: dict[str, Any] = {
         'tagKeys': (((1, 'sessionId', 10, False, None), (2, 'path', 11, False, None), (3, 'keys', ('list', 11), False, None)), ((0, 'success', 'TagKeysAnswer', False, None),)),
         'claimTagKeys': (((1, 'sessionId', 10, False, None), (2, 'database', 11, False, None), (3, 'claims', ('list', 'PathKeys'), False, None), (4, 'knownVersion', 10, False, None), (5, 'takesAdditions', 2, False, None)), ((0, 'success', 'ClaimedTagKeys', False, None),)),
         'claimUnits': (((1, 'sessionId', 10, False, None), (2, 'units', ('map', 11, 11), False, None)), ((0, 'success', ('map', 11, 11), False, None),)),
+        'findRecordings': (((1, 'sessionId', 10, False, None), (2, 'devices', ('list', 11), False, None)), ((0, 'success', ('list', 11), False, None),)),
         'schemaVersion': (((1, 'sessionId', 10, False, None), (2, 'pattern', 11, False, None)), ((0, 'success', 'SchemaVersionAnswer', False, None),)),
         'listDevices': (((1, 'sessionId', 10, False, None), (2, 'pattern', 11, False, None)), ((0, 'success', 'DevicesAnswer', False, None),)),
         'queryDevices': (((1, 'sessionId', 10, False, None), (2, 'scan', ('binary',), False, None)), ((0, 'success', 'ScanAnswer', False, None),)),

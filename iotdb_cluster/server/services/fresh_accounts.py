@@ -16,7 +16,7 @@ _READS = (
     "executeFastLastDataQueryForOnePrefixPath", "fetchMetadata", "tagKeys", "schemaVersion", "listDevices",
     "queryDevices", "mayMaintain",
 )  # fmt: skip
-_PARTS_OF_WRITES = ("claimTagKeys", "reportMoves", "reportRefusal")
+_PARTS_OF_WRITES = ("claimTagKeys", "findRecordings", "reportMoves", "reportRefusal")
 _OF_PIPES = ("pipeView", "pipeStep", "pipeSchema", "pipeTallies", "pipeSeries", "pipeRows", "pipeRemovals")
 """These handlers catch up with the meta log themselves before they check privileges, so once more would be a waste."""
 

@@ -399,6 +399,27 @@ def test_a_recording_that_counts_from_zero_never_stops(ways_of_any_unit):
         assert times == times_of(ways, device), way
 
 
+def test_a_recording_in_lines_of_a_finer_unit_never_stops(ways):
+    """The node never sees the digits that show these slips, so the gateway asks it about the stored points."""
+    name, run = f"slips{next(_numbers)}", ways.session.execute
+    run(f"CREATE USER {name} 'a long password'")
+    run(f"GRANT WRITE_DATA ON root.{name}.** TO USER {name}")
+
+    def send(head, time_ns):
+        return ways.http.post("/write", f"{head} v={VALUE} {time_ns}", headers={}, db=name, u=name, p="a long password")
+
+    assert "begin it with a point at the time 0" in send("rig,id=a", NOW).json["message"]
+    assert [204, 204] == [send("rig,id=a", at).status for at in (0, NOW)]
+    assert [0, NOW // 10**6] == times_of(ways, f"root.{name}.rig.a")
+    assert 204 == send("rig,id=b", NOW * 10**6).status
+    assert "set precision=ms" in send("rig,id=b", NOW).json["message"]
+    assert 204 == ways.http.post("/write", f"rig,id=a v={VALUE} {NOW + 10**6}", db=name).status
+    with InternalSession([ways.address], name, "a long password") as collector:
+        assert [f"root.{name}.rig.a"] == collector.find_recordings(
+            [f"root.{name}.rig.a", f"{Plant(ways.session).path}.rec"]
+        )
+
+
 # -- who is exempt -----------------------------------------------------------------------------------------------------
 
 
@@ -426,7 +447,7 @@ NO_WAY_FOR_SLIPS = {
         ({CURRENT}|{V2020})(openSession|closeSession|requestStatementId|[gs]etTimeZone|getProperties|setStorageGroup
             |create(Multi|Aligned)?Timeseries|test\w+|fetchResults(V2)?|fetchMetadata|(close|cancel)Operation
             |\w+SchemaTemplate|executeFastLastDataQuery\w+|report|health|hasDefaultPassword|reportRefusal|mayMaintain
-            |reportMoves|reportJob|tagKeys|claimTagKeys|claimUnits|schemaVersion|listDevices)
+            |reportMoves|reportJob|tagKeys|claimTagKeys|claimUnits|findRecordings|schemaVersion|listDevices)
         | GET\ /(ping|livez.*|readyz.*|health|metrics|metrics/series|settings|grafana/v1/login)
         | GET\ /api/(login|cluster|tree|search)
         | POST\ /(api/v2/query|grafana/v1/node|rest/v./fastLastQuery|api/sql/split) | \w+\ /rest/table/.*

@@ -349,7 +349,7 @@ def test_a_recent_time_in_a_coarser_unit_is_refused(fields, time, precision, clu
     body = f"m {fields} {present}\nm {fields} {time}\n".encode()
     (batch,) = parse(body * 100, precision, 0, Precision(cluster), recent_ns=1_800_000_000 * 10**9)
     reason = f"the time {time} is in January 1970 with precision={precision}: set precision={fitting}"
-    reason += f". If it is an elapsed time, convert it to {cluster}, and set precision={cluster}"
+    reason += ". If the times count from the start of a recording, begin it with a point at the time 0"
     assert (dict.fromkeys(range(2, 201, 2), reason) if fitting else {}) == batch.refused
     assert 200 == len(batch.rows) + len(batch.refused)
 
@@ -399,7 +399,7 @@ def test_a_device_with_an_unset_clock_does_not_hide_a_forgotten_precision(unset_
     assert [in_ms] == refused_times([("oven,id=1", unset_ms), ("oven,id=2", in_ms)])
 
 
-def test_a_single_elapsed_time_is_accepted_in_the_unit_that_its_refusal_names():
+def test_a_single_elapsed_time_is_left_to_the_node_if_it_keeps_all_digits():
     assert [1_200 * SECOND_NS] == refused_times([("run", 1_200 * SECOND_NS)])
     assert [] == refused_times([("run", 1_200_000)], precision="ms")
 

@@ -166,6 +166,7 @@ def test_the_extension_adds_to_the_client_port_what_a_client_may_do_without() ->
         "tagKeys",
         "claimTagKeys",
         "claimUnits",
+        "findRecordings",
         *for_devices,
         *for_backups,
         *for_pipes,

@@ -44,6 +44,7 @@ from iotdb_cluster.types.precision import LEAST_TIME, Precision
 _TRUSTED_MS = 60_000
 """How long a node remembers that some series count from zero."""
 _REMEMBERED_SERIES = 200_000
+_ANY_SERIES = frozenset[str]()
 
 _BEGIN_AT_ZERO = "begin it with a point at the time 0"
 _REMEDIES = {
@@ -132,6 +133,16 @@ class TimeUnitCheck:
         for error, _ in (await self.checked(rows)).refusals:
             raise error
 
+    async def recordings_among(self, devices: Sequence[str]) -> list[str]:
+        """Return the devices of which a series counts from zero."""
+        trusted_until_ms = self._node.caches.of(_Recordings).trusted_until_ms
+        now_ms = self._node.context.clock.now_ms()
+        unknown = [device for device in devices if trusted_until_ms.get((device, _ANY_SERIES), now_ms) <= now_ms]
+        for device, stored in (await self._newest_times(unknown)).items():
+            if min(stored.values()) <= self._precision.elapsed_max:
+                trusted_until_ms.put((device, _ANY_SERIES), now_ms + _TRUSTED_MS)
+        return [device for device in devices if trusted_until_ms.get((device, _ANY_SERIES), now_ms) > now_ms]
+
     def _late_rows(self, blocks: Iterable[PlacedBlock]) -> Iterator[tuple[RequestError, Sequence[int]]]:
         for each in blocks:
             if self._session.refuses_late_times or each.block.rules.checks_time_unit:
@@ -148,7 +159,7 @@ class TimeUnitCheck:
         now_ms = self._node.context.clock.now_ms()
         keys = {device: (device, frozenset(own.measurements)) for device, own in suspects.items()}
         unknown = [device for device, key in keys.items() if trusted_until_ms.get(key, now_ms) <= now_ms]
-        newest = await self._newest_times(unknown) if unknown else {}
+        newest = await self._newest_times(unknown)
         remedy = _REMEDIES.get(self._session.kind, _BEGIN_AT_ZERO)
         refusals: list[tuple[RequestError, Sequence[int]]] = []
         for device in unknown:
@@ -203,6 +214,8 @@ class TimeUnitCheck:
 
     async def _newest_times(self, devices: Sequence[str]) -> Mapping[str, Mapping[str, int]]:
         """Return the time of the newest point of each series of some devices, by device and measurement."""
+        if not devices:
+            return {}
         patterns = [series_path(device, WILDCARD) for device in devices]
         by_device: dict[str, dict[str, int]] = {}
         for path, time in (await newest_times(self._node, self._new_context, patterns, CURRENT)).items():

@@ -8,6 +8,7 @@ Converts structs to requests and back.
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 
 import numpy as np
 import structlog
@@ -33,6 +34,7 @@ from iotdb_cluster.server.requests.ingest.time_units import are_usual, needs_che
 from iotdb_cluster.server.requests.jobs import record_report
 from iotdb_cluster.server.requests.permissions import (
     CREATE_TIMESERIES,
+    INSERT_TIMESERIES,
     SET_STORAGE_GROUP,
     Permissions,
 )
@@ -244,6 +246,13 @@ class ClientService(ClientCalls[structs.TSStatus]):
 
     async def claim_units(self, session_id: int, units: Mapping[str, str], session: Session) -> dict[str, str]:
         return await claim_units(self._node, self._writes, Permissions(self._node, session), units)
+
+    async def find_recordings(self, session_id: int, devices: Sequence[str], session: Session) -> list[str]:
+        """Return those of some devices that count from zero, and that the user may write to (an extension call)."""
+        may_write = partial(Permissions(self._node, session).has, INSERT_TIMESERIES)
+        for device in devices:
+            paths.check_device(device)
+        return await self._clients.time_unit_check(session).recordings_among(list(filter(may_write, devices)))
 
     def _claim(self, path: str, keys: Sequence[str], session: Session) -> PathKeys:
         """Check that the user may register these tag keys for a path and that they are valid, and return the claim."""
