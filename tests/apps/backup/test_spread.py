@@ -267,6 +267,27 @@ def test_a_database_that_is_dropped_between_its_parts_is_left_out(trio, dest, mo
     assert (0, True, True) == (done.status, "0 databases" in done.out, "root.wide was dropped meanwhile" in done.err)
 
 
+@pytest.mark.parametrize("word", ["backup", "publish"])
+def test_a_database_that_is_renamed_between_its_parts_is_read_again(trio, dest, monkeypatch, word):
+    fill(trio, "root.wide")
+    before = rows(trio, "root.wide")
+    new_offer, taken = RunningCluster._new_offer, []
+
+    def after_a_rename(source, *arguments):
+        if len(taken) == 1:
+            taken.append(trio.run("rename", "root.wide", "root.broad", "--yes"))
+        taken.append(new_offer(source, *arguments))
+        return taken[-1]
+
+    monkeypatch.setattr(RunningCluster, "_new_offer", after_a_rename)
+    trio.run(word, dest)
+    if word == "backup":
+        trio.run("restore", dest, "--as", "root.again")
+        assert before == rows(trio, "root.again")
+    else:
+        assert before == in_duckdb(dest / "root.broad", "replace(device, 'root.broad', ''), epoch_ms(time), v")
+
+
 @pytest.mark.long
 def test_the_published_copy_equals_sql_and_a_move_changes_no_day(trio, dest):
     def published():

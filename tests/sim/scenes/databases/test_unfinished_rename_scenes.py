@@ -5,6 +5,7 @@ from unittest.mock import Mock, patch
 
 import pytest
 
+from iotdb_cluster.apps.rename.renaming import Renaming
 from iotdb_cluster.cluster.metagroup.renames import HOLD_MS
 from iotdb_cluster.errors import NoLeader, OutcomeUnknown
 from iotdb_cluster.pending import Pending
@@ -273,6 +274,23 @@ def test_a_delete_in_an_unfinished_rename_also_removes_the_copied_results(call, 
         scene.sql(f"DELETE FROM root.raw.*.s WHERE s = {BAD}")
         scene.rename(OLD, NEW)
         check_results(scene)
+
+
+def test_a_result_that_only_the_old_path_has_got_does_not_outlast_a_delete():
+    scene = plant(FINE, COARSE)
+    scene.sql(f"DELETE FROM {OLD}.s WHERE s = {BAD}")
+    delete_raw = Renaming._delete_raw
+
+    def with_a_late_point(renaming, stage):
+        scene.write("old", [scene.start + 5 * COARSE_MS], BAD)
+        scene.come_to_rest()
+        with lagging(scene, 10_000):
+            delete_raw(renaming, stage)
+            scene.sql(f"DELETE FROM {NEW}.s WHERE s = {BAD}")
+
+    with patch.object(Renaming, "_delete_raw", with_a_late_point):
+        scene.rename(OLD, NEW)
+    check_results(scene)
 
 
 def test_a_rename_waits_for_a_pipe_that_has_yet_to_send_a_delete():
