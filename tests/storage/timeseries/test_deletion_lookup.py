@@ -104,6 +104,11 @@ def test_a_list_of_time_ranges_is_stored_once_for_all_its_series():
     assert [] == list(lookup.hits_of_devices(0, 7, 7, np.arange(1)))
 
 
+def test_a_list_that_a_copy_has_clipped_to_nothing_deletes_nothing():
+    lookup = deletion_lookup.DeletionLookup(("root.sg.d",), [Deletion(1, "root.sg.d", 20, 10, listed=SpanList())])
+    assert [] == list(lookup.hits_of_devices(0, 0, 30, np.arange(1)))
+
+
 @pytest.mark.parametrize("seed", range(4))
 def test_all_reads_follow_lists_that_some_series_share(bench_over, seed):
     random, bench = Random(seed), bench_over(statistics_rows=2, rows_per_row_group=25)

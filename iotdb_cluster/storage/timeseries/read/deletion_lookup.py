@@ -113,7 +113,8 @@ class DeletionLookup:
                 place = places.setdefault(measurement, len(places))
                 device_set = numbers_of_sets.setdefault(affected.tobytes(), len(numbers_of_sets))
                 for each in alike:
-                    listed = numbers_of_lists.setdefault(each.listed or EVERY_TIME, len(numbers_of_lists))
+                    spans = EVERY_TIME if each.listed is None else each.listed
+                    listed = numbers_of_lists.setdefault(spans, len(numbers_of_lists))
                     rows.append((device_set, each.number, each.since, each.until, place, listed))
         self.measurements = tuple(places)
         table = np.array(sorted(rows), np.int64).reshape(-1, 6)
