@@ -26,7 +26,7 @@ FAST = ["env", "DPKG_DEB_COMPRESSOR_TYPE=gzip", "DPKG_DEB_COMPRESSOR_LEVEL=1"]
 
 def install_python(directory: Path) -> Path:
     """Follow the manual's recipe, but in another directory. Return the interpreter."""
-    home = directory / "python"
+    home = (directory / "python").resolve()
     (recipe,) = blocks_in((PROJECT / "docs/platforms.md").read_text())
     if not home.exists():
         on_host("bash", "-ec", recipe.code.replace("/opt/python3.14", str(home)))

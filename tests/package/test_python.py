@@ -28,6 +28,7 @@ def test_a_node_runs_on_a_machine_without_python(base, packages, tmp_path):
 
         # Neither a package in a user's home nor a path of the build machine takes part.
         machine.shell("mkdir -p .local/lib/python3.14/site-packages; cd $_; echo 'exit(1)' > usercustomize.py")
+        machine.shell("mkdir -p /etc/ssl/certs; touch /etc/ssl/certs/ca-certificates.crt")
         printed = machine.shell(f"/usr/lib/iotdb-cluster/python -c '{SYSTEM_FILES}'")
         assert "/etc/ssl/certs/ca-certificates.crt /usr/share/zoneinfo\n" == printed
 
@@ -61,7 +62,7 @@ def test_pip_installs_with_the_python_of_the_recipe_unless_only_root_can_run_it(
         machine.shell(
             "/opt/python3.14/bin/python3.14 -m venv /opt/iotdb-cluster;"
             "/opt/iotdb-cluster/bin/pip install --no-index --no-compile --find-links wheels iotdb-cluster;"
-            "ln -s /opt/iotdb-cluster/bin/iotdb-cluster /usr/local/bin/; chmod o-x /opt/python3.14"
+            "ln -s /opt/iotdb-cluster/bin/iotdb-cluster /usr/bin/; chmod o-x /opt/python3.14"
         )
         refused = machine.attempt("iotdb-cluster init --install")
         assert (True, True) == (0 != refused.returncode, "Permission denied" in refused.stdout), refused.stdout
