@@ -7,7 +7,7 @@ import pytest
 
 from tests.project.pages import INTERNALS, PROJECT
 
-SOURCE_PATTERNS = ("iotdb_cluster/**/*.py", "tests/**/*.py", "bench/**/*.py", "thrift/*.thrift")
+SOURCE_PATTERNS = ("iotdb_cluster/**/*.py", "tests/**/*.py", "bench/**/*.py", "debian/*.py", "thrift/*.thrift")
 
 _PAGE = r"(?P<page>docs/[\w/-]+\.md)"
 _HEADING = r'"(?P<heading>[A-Z][^"]*)"'

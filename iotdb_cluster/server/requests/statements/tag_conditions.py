@@ -33,9 +33,9 @@ def check_is_no_path_tag(
                 if value is None or nodes[at] == level:
                     by_table.setdefault((tag_keys.table_of(device), len(keys), at), []).append(nodes)
         for (*_, at), paths in by_table.items():
-            nodes = list(_levels_of(Pattern.of_statement(pattern), paths))
-            nodes[at] = level
-            selecting[CURRENT.pattern_text(".".join(nodes))] = None
+            levels = list(_levels_of(Pattern.of_statement(pattern), paths))
+            levels[at] = level
+            selecting[CURRENT.pattern_text(".".join(levels))] = None
     if not has_tag:
         return
     refusal = f"nothing was deleted, because {key} is a tag, and the condition of DELETE tests only fields and times"

@@ -37,11 +37,13 @@ _TSFILE = re.compile(rb"TsFile(?:[\x03-\x08]|00000\d|v0\.8)")
 
 The version tells it from a CSV heading that begins with that word.
 """
-DAMAGE: tuple[type[Exception], ...] = (
+_LZMA_ERROR: type[Exception] = import_module("lzma").LZMAError if find_spec("_lzma") else EOFError
+"""A Python that was compiled by hand often lacks `lzma` and `bz2`, so only files that need them may depend on them."""
+DAMAGE = (
     zipfile.BadZipFile,
     gzip.BadGzipFile,
     zlib.error,
-    *([import_module("lzma").LZMAError] if find_spec("_lzma") else []),
+    _LZMA_ERROR,
     EOFError,
     RuntimeError,
     ValueError,
@@ -50,8 +52,7 @@ DAMAGE: tuple[type[Exception], ...] = (
 )
 """The exceptions that the readers of archives raise for a bad file.
 
-A zip archive with a password or an unknown method gives `RuntimeError`. A Python that was compiled by hand often lacks
-the modules `lzma` and `bz2`, so only the files that need them may depend on them.
+A zip archive with a password or an unknown method gives `RuntimeError`.
 """
 
 
