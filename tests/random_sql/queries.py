@@ -241,7 +241,7 @@ def _answer(query: Query, database: Database) -> Rows:
     found: Rows = []
     for label, inputs in parts.items():
         cells = _rows_of(query, label, inputs)
-        found += _filled(cells[::-1] if "TIME DESC" in query.order else cells, query)
+        found += _filled(cells, query)
     for key in reversed(("TIME, DEVICE" if query.parts == "TAGS" else query.order).split(", ")):
         if key:
             found.sort(key=lambda row, key=key: row[key.startswith("DEVICE")], reverse=key.endswith("DESC"))
