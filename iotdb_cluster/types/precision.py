@@ -16,7 +16,7 @@ A range that is open at one end has one of these two limits there.
 _DIGITS = {"ms": 3, "us": 6, "ns": 9}
 _UNITS_NS = {"ms": 10**6, "us": 10**3, "ns": 1}
 _LATEST = {"ms": 10**13, "us": 10**16, "ns": GREATEST_TIME}
-_ELAPSED_MAX = {unit: 3_653 * 86_400 * 10**digits for unit, digits in _DIGITS.items()}
+_ELAPSED_MAX: dict[str, int] = {unit: 3_653 * 86_400 * 10**digits for unit, digits in _DIGITS.items()}
 _SPANS = {"ms": "all years", "us": "all years", "ns": "from September 1677 to April 2262"}
 _WRONG_UNIT = re.compile(r"the time -?\d+ (?:looks like|is centuries away)")
 

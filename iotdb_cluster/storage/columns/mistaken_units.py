@@ -6,7 +6,6 @@ read in another way.
 """
 
 from collections.abc import Iterator
-from datetime import UTC
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -15,7 +14,6 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.storage.columns.values import Times
-from iotdb_cluster.types.dates.datetimes import datetime_at, exact_time_text
 from iotdb_cluster.types.dates.digit_dates import digit_date_format
 from iotdb_cluster.types.precision import Precision
 
@@ -84,7 +82,12 @@ def recent_years(now_ns: int) -> Years:
 @lru_cache(2)
 def _recent_years(today: int) -> Years:
     end_s = min((today + _AHEAD_DAYS) * _DAY_S, LIKELY_YEARS.seconds.stop)
-    return Years(range(_FIRST_RECENT_S, end_s), range(2002_01_01, int(f"{datetime_at(end_s, UTC):%Y%m%d}")))
+    return Years(range(_FIRST_RECENT_S, end_s), range(2002_01_01, int(_day_text(end_s).replace("-", ""))))
+
+
+def _day_text(time_s: int) -> str:
+    """Return the day of a time in UTC, such as `2024-03-12`."""
+    return str(np.datetime64(time_s // _DAY_S, "D"))
 
 
 def is_early(times: Times, unit_ns: int) -> NDArray[np.bool_]:
@@ -127,6 +130,6 @@ def suspect_refusal(time: int, cluster: Precision, remedy_for_recordings: str) -
         remedy = f"Convert it from the format {digit_date_format(time)}"
     return ValueRefused(
         f"the time {time} looks like {meaning}, but this cluster counts {UNIT_WORDS[cluster]} since 1970, so it would "
-        f"be stored on {str(exact_time_text(time, UTC, cluster))[:10]}. {remedy}. If the times count from the start of "
+        f"be stored on {_day_text(time // cluster.per_second)}. {remedy}. If the times count from the start of "
         f"a recording, {remedy_for_recordings}"
     )
