@@ -317,7 +317,9 @@ def test_a_pipe_waits_with_a_removal_until_the_rename_at_its_centre_has_ended():
     sites.once(deletes=True)
     interrupt(sites.centre, "root.ulm.old", "root.ulm.new")
     scene.sql(f"DELETE FROM {NEW}.s WHERE s = {BAD}")
+    before = sites.centre.content()
     sites.play(iter([10]), deletes=True)
+    assert before == sites.centre.content()
     assert 0 == run_rename(sites.centre, "root.ulm.old", "root.ulm.new").status
     sites.once(deletes=True)
     assert scene.points_below("root.raw") == sites.centre.content()
