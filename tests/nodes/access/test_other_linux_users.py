@@ -181,6 +181,8 @@ def test_status_names_the_remedy_if_the_nodes_no_longer_share_a_secret(tmp_path,
             first.start()
         with monkeypatch.context() as other_user:
             other_user.setenv("XDG_STATE_HOME", str(tmp_path / "other user"))
+            # Another user could not read the file that the record names.
+            (second.directory / RECORD_NAME).unlink(missing_ok=True)
             second.start()
         wait_for(lambda: first.report().members_without_secret, "the first node has called the second")
         advice = wait_for(lambda: problems_at(first).get("no_quorum"), "the first node no longer leads")
