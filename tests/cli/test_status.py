@@ -16,6 +16,7 @@ from iotdb_cluster.client.admin.status import ask_cluster, merge_reports
 from iotdb_cluster.errors import CommandRefused, MalformedInput, NotAuthenticated, Unreachable
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.status.moved_values import MovedValues
 from iotdb_cluster.types.status.report import DatabaseReport, MoveReport, Report, Sample
 from tests.client.reports import NODES, at, blind, group, healthy, report
 
@@ -412,6 +413,15 @@ def test_refused_writes_fail_no_check_of_a_script(answers):
     assert (0, True, "no problems") == (done.exit_code, "SHOW REFUSED WRITES" in notice, last)
     status = json.loads(run_status("--json").stdout)
     assert ([], 5) == (status["problems"], status["refused_write_age_s"])
+
+
+@pytest.mark.parametrize(("age_s", "kinds"), [(5, ["series_too_fast"]), (3_600, [])])
+def test_moved_values_are_counted_and_far_moves_are_a_problem_for_an_hour(answers, age_s, kinds):
+    far = healthy(2, moved_values=MovedValues(1_200, 150 * 10**6), far_move_age_s=age_s)
+    answers |= {9001: healthy(1, moved_values=MovedValues(3, 10**6)), 9002: far, 9003: healthy(3)}
+    assert "1203 values moved to free timestamps, by up to 150 ms" in run_status().output
+    status = json.loads(run_status("--json").stdout)
+    assert (kinds, 1_203) == ([problem["kind"] for problem in status["problems"]], status["moved_values"]["count"])
 
 
 def test_a_script_gets_the_details_first_and_the_verdict_last(answers):
