@@ -4,7 +4,7 @@ import json
 from contextlib import closing
 from dataclasses import replace
 from threading import Event
-from unittest.mock import patch
+from unittest.mock import AsyncMock, patch
 
 import pytest
 import thriftpy2
@@ -15,9 +15,10 @@ from iotdb_cluster.cluster.controllers.moves.planner import MovePlanner
 from iotdb_cluster.health.changes import NodeState
 from iotdb_cluster.protocol.wire.idl import thrift_directory
 from iotdb_cluster.server.node.cluster_node import ClusterNode
+from iotdb_cluster.server.query.remote.examiner import ClusterExaminer
 from tests.nodes.current_client import current_session
 from tests.nodes.recorded_sql import answer_of
-from tests.nodes.rig import new_nodes, one_node, prove, refused, running, wait_for
+from tests.nodes.rig import RunningNode, new_nodes, one_node, prove, refused, running, wait_for
 
 ADMIN = thriftpy2.load(str(thrift_directory() / "admin.thrift"), module_name="cluster_status_thrift")
 JOINING, RUNNING, LEAVING, DOWN = NodeState
@@ -128,6 +129,19 @@ def test_a_node_is_joining_until_it_has_its_data_and_leaving_until_it_is_gone(tm
         assert {old_port: RUNNING} == states(cluster_status(old))
 
 
+@pytest.mark.slow
+def test_a_node_of_another_cluster_at_a_members_address_is_not_taken_for_a_silent_one(tmp_path):
+    first, second = nodes = new_nodes(tmp_path, 2)
+    alone = {"seed_nodes": second.settings.seed_nodes.split(",")[1], "replica_num": 1}
+    stranger = RunningNode(replace(second.settings, data_dir=str(tmp_path / "other"), **alone))
+    with running([stranger]):
+        pass  # It would refuse to bootstrap while the other cluster calls its address.
+    with running(nodes):
+        second.stop()
+        with running([stranger]):
+            assert "node_of_other_cluster" in [problem.name for problem in cluster_status(first).problems]
+
+
 def test_show_problems_needs_maintain_and_names_only_what_the_user_may_list(tmp_path):
     report = ClusterNode.report
 
@@ -152,6 +166,9 @@ def test_show_problems_needs_maintain_and_names_only_what_the_user_may_list(tmp_
             assert ["ok"] == answer_of(root, statement)
         assert "add privilege MAINTAIN" in advice_for("visitor")
         for_miller, for_root = advice_for("miller"), " ".join(answer_of(root, "SHOW PROBLEMS"))
+        with patch.object(ClusterExaminer, "_catch_up", AsyncMock(return_value=False)):
+            without_quorum = advice_for("miller")
+    assert (True, False) == ("database_unknown" in without_quorum, "root.mill" in without_quorum)
     assert '["Name TEXT", "Severity TEXT", "Subject TEXT", "Advice TEXT"] ["database_unknown", "fault"' in for_miller
     assert (True, False) == ("root.mill" in for_miller, "root.lab" in for_miller)
     assert (True, True) == ("root.mill" in for_root, "root.lab" in for_root)

@@ -1,5 +1,6 @@
 """Calls to other nodes: identity is proved first, lanes keep their order, and outcomes are never guessed."""
 
+import socket
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -10,7 +11,7 @@ from unittest.mock import Mock
 import pytest
 
 from iotdb_cluster.clock import MonotonicClock
-from iotdb_cluster.errors import NoLeader, NotAuthenticated, OutcomeUnknown, RemoteError, Unreachable
+from iotdb_cluster.errors import NoLeader, NotAuthenticated, OutcomeUnknown, RemoteError, RequestError, Unreachable
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.pending import Pending, drive, gather
 from iotdb_cluster.protocol.rpc.handshake import Handshake, Side, new_nonce
@@ -641,3 +642,15 @@ def test_a_late_greeting_is_not_called_a_refusal(is_late, words):
         (error,) = outcomes.wait(1)
         is_over.set()
     assert words in error.message
+
+
+def test_calls_as_a_tool_wait_for_silent_nodes_at_the_same_time() -> None:
+    with peer_and_transport() as (_, to, made), socket.create_server((to.ip, 0)) as silent:
+        silent.settimeout(TIME_MS / 1000)
+        frozen = Node(to.ip, silent.getsockname()[1], to.identifier, to.data_port)
+        calls = [made.call_as_tool(frozen, "report", (), TIME_MS) for _ in range(2)]
+        with silent.accept()[0], silent.accept()[0]:
+            assert not any(call.done for call in calls)
+        for call in calls:
+            with pytest.raises(RequestError):
+                call.wait()
