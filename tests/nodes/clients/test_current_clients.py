@@ -390,7 +390,7 @@ def test_a_pattern_deletes_exactly_what_it_names(current, new_name):
             current.insert(device, time, s=(INT32, time))
     counts = f"SELECT count(s) FROM {name}.d, {name}.d.e"
     for pattern in (f"{name}.d", f"{name}.*", f"{name}.d.nope"):
-        assert 200 == code(current.delete(LEAST_TIME, 9, pattern))
+        assert "matches no series" in current.delete(LEAST_TIME, 9, pattern).message
         assert [[3, 3]] == current.rows(counts)
     assert 200 == code(current.delete(2, 2, f"{name}.d.*"))
     assert [[2, 3]] == current.rows(counts)
