@@ -17,8 +17,7 @@ CURRENT_INTERFACE = "generated_declarations_v3"
 The first is that of IoTDB 0.10 with our additions, and the second that of IoTDB's current clients.
 """
 
-_FILES = ("rpc", "cluster", "admin", "extension", "client")
-"""The Thrift files. Each follows those that it includes."""
+_FILES = ("admin", "extension", "client")
 
 DeclaredType = int | str | tuple[Any, ...]
 """The number of a simple type, or the name of a struct, or a tuple that begins with `binary`, `list`, `map` or `enum`.
@@ -80,22 +79,17 @@ def parse_interfaces() -> dict[str, Declarations]:
     The meta port serves `AdminService` and `MetaExtension` as one service. Where both declare a name, the extension
     counts, because `admin.thrift` leaves out the fields of the handshake that only nodes need.
     """
-    from thriftpy2.parser import parser as grammar
-
-    # Left to itself, thriftpy2 builds a parser for each file, which nearly doubles the time.
-    parser = grammar.yacc.yacc(module=grammar, debug=False, write_tables=False)
-    files = {
-        name: declarations_in(grammar.parse(f"{thrift_directory() / name}.thrift", f"{name}_thrift", parser=parser))
-        for name in _FILES
-    }
-    admin, extension = files["admin"], files["extension"]
+    admin, extension, client = (parse_declarations(thrift_directory() / f"{name}.thrift") for name in _FILES)
     meta_port = admin.services["AdminService"] | extension.services["MetaExtension"]
     merged = Declarations(admin.structs | extension.structs, extension.services | {"MetaExtension": meta_port})
-    return {INTERFACE_2020: merged, CURRENT_INTERFACE: files["client"]}
+    return {INTERFACE_2020: merged, CURRENT_INTERFACE: client}
 
 
-def declarations_in(top: Any) -> Declarations:
-    """Return the declarations in a module that thriftpy2 has loaded, and in those that it includes."""
+def parse_declarations(file: Path) -> Declarations:
+    """Parse a Thrift file, and return its declarations and those of the files that it includes."""
+    import thriftpy2
+
+    top = thriftpy2.load(str(file))
     declared = Declarations({}, {})
     for module in (*top.__thrift_meta__.get("includes", ()), top):
         for struct in module.__thrift_meta__.get("structs", ()):

@@ -9,7 +9,7 @@ import thriftpy2
 from thriftpy2.thrift import TType
 
 from iotdb_cluster.protocol.wire import structs, structs_v3
-from iotdb_cluster.protocol.wire.declarations import declarations_in
+from iotdb_cluster.protocol.wire.declarations import parse_declarations
 from iotdb_cluster.protocol.wire.idl import SERVICES, STRUCTS, Kind, thrift_directory
 from iotdb_cluster.protocol.wire.stubs import DIRECTORY as STUBS
 from iotdb_cluster.protocol.wire.stubs import stubs
@@ -138,8 +138,8 @@ def test_the_extension_adds_the_same_calls_to_both_services_and_queries_to_that_
 
 
 def test_the_handshake_of_the_file_for_users_is_a_part_of_that_between_nodes() -> None:
-    admin = declarations_in(thriftpy2.load(str(thrift_directory() / "admin.thrift")))
-    extension = declarations_in(EXTENSION)
+    admin = parse_declarations(thrift_directory() / "admin.thrift")
+    extension = parse_declarations(thrift_directory() / "extension.thrift")
     for name in admin.structs.keys() & extension.structs.keys():
         assert set(admin.structs[name]) <= set(extension.structs[name]), name
     methods = admin.services["AdminService"]

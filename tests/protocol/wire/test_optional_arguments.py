@@ -1,9 +1,7 @@
 """An argument may be absent only in the methods for which that is declared."""
 
-import thriftpy2
-
 from iotdb_cluster.protocol.wire import idl
-from iotdb_cluster.protocol.wire.declarations import declarations_in
+from iotdb_cluster.protocol.wire.declarations import parse_declarations
 
 
 def test_each_declared_argument_exists_and_no_other_is_optional():
@@ -17,6 +15,5 @@ def test_each_declared_argument_exists_and_no_other_is_optional():
 
 def test_a_new_method_requires_arguments_that_are_optional_in_others(tmp_path):
     (tmp_path / "later.thrift").write_text("service Later { void check(1: i32 header, 2: binary digest) }")
-    declared = declarations_in(thriftpy2.load(str(tmp_path / "later.thrift")))
-    method = idl.build_interface(declared).services["Later"].methods["check"]
+    method = idl.build_interface(parse_declarations(tmp_path / "later.thrift")).services["Later"].methods["check"]
     assert [True, True] == [field.required for field in method.args.fields]
