@@ -156,17 +156,18 @@ class Plant:
 
     def __init__(self, session):
         self.session, self.path = session, f"root.slips{next(_numbers)}"
+        self.now = time.time_ns() // 10**6  # The module may have been imported long ago.
         self.fill()
 
     def fill(self):
         rows = [(f"{self.path}.rec", at, ["v"], [VALUE]) for at in ELAPSED]
         for name, age in AGES.items():
-            rows.append((f"{self.path}.d", NOW - age, ["v", "st"], [VALUE, "bad" if name == "2d" else "ok"]))
+            rows.append((f"{self.path}.d", self.now - age, ["v", "st"], [VALUE, "bad" if name == "2d" else "ok"]))
         self.session.insert_rows(rows)
 
     def points(self, where=""):
         times = {row[0] for row in self.session.query(f"SELECT v FROM {self.path}.d {filled(where)}")}
-        return tuple(name for name, age in AGES.items() if NOW - age in times)
+        return tuple(name for name, age in AGES.items() if self.now - age in times)
 
     def deleted_by(self, send, statement):
         send(filled(statement, self.path))

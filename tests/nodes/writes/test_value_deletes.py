@@ -127,6 +127,7 @@ def test_a_condition_that_is_unclear_is_refused(root, db, prefix, condition, mes
     ],
 )
 def test_the_doubts_about_times_and_paths_apply_too(root, db, rest, message):
+    root.execute(f"INSERT INTO {db}.a(time, bar) VALUES (2024-03-13, 1)")  # The series no longer counts from zero.
     with pytest.raises(RequestError, match=message):
         root.execute(f"DELETE FROM {db}{rest}")
 
