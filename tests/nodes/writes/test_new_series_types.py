@@ -7,7 +7,7 @@ import pytest
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.server.requests.ingest.layout import blocks_of_rows, with_exact_texts
-from iotdb_cluster.sql.rules import CURRENT
+from iotdb_cluster.sql.rules import CURRENT, V2020
 from iotdb_cluster.types.plans import BlockPlan, InsertPlan
 from iotdb_cluster.types.schema import DataType
 
@@ -66,7 +66,7 @@ def test_each_dialect_keeps_its_type_when_a_series_is_deleted_and_written_again(
 
 def test_a_block_of_texts_names_the_preference_by_the_rules_4():
     rows = blocks_of_rows(["root.a.d"], [1], [["v"]], [["21"]])
-    blocks = [with_exact_texts(rows, CURRENT, prefers_double=wanted).blocks[0].block for wanted in (False, True)]
+    blocks = [with_exact_texts(rows, rules).blocks[0].block for rules in (V2020, CURRENT)]
     old, new = (encode_plan(BlockPlan("root.a", block)) for block in blocks)
     assert [(2, 4)] == [pair for pair in zip(old, new, strict=True) if pair[0] != pair[1]]
     assert decode_plan(new).block.rules.prefers_double

@@ -59,12 +59,13 @@ def check_stored_points(job: ImportJob, session: InternalSession, on_progress: C
     seem to have none.
     """
     plan = job.accepted_plan()
-    surveys = [each for each in (*plan.surveys, *plan.line_surveys) if each.rows]
-    if not plan.types.existing or not surveys:
+    spans = [(each.first, each.last) for each in plan.surveys if each.rows]
+    spans += [(each.first, each.last) for each in plan.line_surveys if each.rows]
+    if not plan.types.existing or not spans:
         return
     series = map(split_series, map(plan.types.real_path, plan.types.existing))
     devices, measurements = (sorted(set(own)) for own in zip(*series, strict=True))
-    first, last = min(each.first for each in surveys), max(each.last for each in surveys)
+    first, last = min(first for first, _ in spans), max(last for _, last in spans)
     if next(session.scan_pages(devices, measurements, first, last), None) is not None:
         _check_replaced(job, verify(job, session, on_progress), may_overwrite=False)
 

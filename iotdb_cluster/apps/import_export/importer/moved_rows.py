@@ -79,9 +79,10 @@ class RowMover:
                 if resolution.times is not None:
                     shifts[write.numbers] = own = resolution.times - write.times
                     overlaps.mark(resolution.times[own != 0])
-                    count, farthest = count + np.count_nonzero(own), max(farthest, int(own.max()))
+                    count += int(np.count_nonzero(own))
+                    farthest = max(farthest, int(own.max()))
         moved = [_MovedSource(source, shifts[first:]) for source, first in zip(sources, first_rows, strict=False)]
-        return Moves(moved, int(count), farthest)
+        return Moves(moved, count, farthest)
 
     def _fill(self, write: _PointsWrite, stored: StoredPoints) -> None:
         """Add the stored points, except those at the files' own timestamps. Only `--overwrite` decides about these."""

@@ -55,7 +55,8 @@ def are_equal(pairs: Points) -> Mask:
         for has_stored_kind, stored in _by_kind_of_value(pairs["stored_type"], pairs["stored"]):
             if (own := has_kind & has_stored_kind).any():
                 is_equal |= own & same_values(values, stored)
-    return is_equal & (pairs["stored_type"] != MISSING)
+    is_equal &= pairs["stored_type"] != MISSING
+    return is_equal
 
 
 def _by_kind_of_value(types: NDArray[np.int8], prints: NDArray[np.int64]) -> list[tuple[Mask, Values]]:

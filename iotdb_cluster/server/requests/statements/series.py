@@ -119,7 +119,8 @@ class SeriesStatements:
         try:
             for _ in range(_ATTEMPTS - 1):
                 try:
-                    return await self._send(plan)
+                    await self._send(plan)
+                    return None
                 except RequestError as error:
                     if error.code != MetadataRefused.code:
                         raise
@@ -127,9 +128,10 @@ class SeriesStatements:
                 reader = CatalogReader(self._node, QueryContext(0, context.clock, context.settings, CONSISTENCY_STRONG))
                 for known in (await reader.named([plan.path]))[plan.path]:
                     plan = replace(plan, before=known.schema.props, after=self._altered(known.schema, statement))
-            return await self._send(plan)
+            await self._send(plan)
         except RequestError as error:
             return error
+        return None
 
     async def _send(self, plan: ChangePropertiesPlan) -> None:
         deadline = self._node.context.write_deadline()
