@@ -8,8 +8,11 @@ from iotdb_cluster.apps.gateway.influx import calls
 from iotdb_cluster.apps.line_protocol.joined_bodies import Body
 from iotdb_cluster.client.admin.status import ask_cluster
 from iotdb_cluster.client.internal_session import InternalSession
+from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ValueRefused
+from tests.apps.gateway.rig import gateway
 from tests.apps.gateway.test_refused_writes import listed
+from tests.nodes.rig import one_node
 
 T_MS = 1_709_622_000_000
 T_NS = T_MS * 10**6
@@ -57,15 +60,30 @@ def test_a_collector_is_asked_to_repeat_its_lines_if_the_stored_points_cannot_be
     assert (204, [(-1, 0), (0, 1), (1, 2)]) == (post("m v=1 @1", "m v=2 @2").status, stored())
 
 
-def test_the_values_of_a_fast_signal_are_refused_and_status_names_a_finer_unit(post, stored, session, node):
-    before = ask_cluster(node.meta_address)
-    assert 204 == post(*[f"other v={number} @{number + 1}" for number in range(101)]).status
+@pytest.fixture
+def own_cluster(tmp_path):
+    """A node, its gateway and a session, for a test that leaves a problem behind."""
+    with (
+        one_node(tmp_path, enable_auto_create_schema=True) as node,
+        gateway([node.client_address]) as http,
+        Session([node.client_address]) as session,
+    ):
+        yield node, http, session
+
+
+def test_the_values_of_a_fast_signal_are_refused_and_status_names_a_finer_unit(own_cluster):
+    node, http, session = own_cluster
+
+    def post(name, count):
+        return http.post("/write", "\n".join(f"{name} v={n} {T_NS + n + 1}" for n in range(count)), db="fast")
+
+    assert 204 == post("other", 101).status
     status = ask_cluster(node.meta_address)
-    assert (before.moved_values.count + 100, before.problems) == (status.moved_values.count, status.problems)
-    answer = post(*[f"m v={number} @{number + 1}" for number in range(1_003)])
+    assert (100, False) == (status.moved_values.count, "series_too_fast" in str(status.problems))
+    answer = post("m", 1_003)
     assert 400 == answer.status and answer.json["error"].endswith("dropped=2")
     assert "line 1002: field 'v': it collides" in answer.json["error"] and "--precision us" in answer.json["error"]
-    assert [(number, number) for number in range(1_001)] == stored()
+    assert [(T_MS + number, number) for number in range(1_001)] == list(session.query("SELECT v FROM root.fast.m"))
     assert "more than a second" in str(listed(session))
     (message,) = [each.message for each in ask_cluster(node.meta_address).problems if each.kind == "series_too_fast"]
     assert "by up to 1,000 ms, and 2 found none" in message and "--precision us" in message

@@ -111,7 +111,7 @@ def test_large_integers_go_into_a_double_series_only_on_request(run: Run) -> Non
     assert 0 == run("import", "small.csv").exit_code
     assert "would round its integers beyond 2^53" in str(run("import", "large.csv").exception)
     assert [70] == [row["root.grown.d.ticks"] for row in rows(run, "SELECT ticks FROM root.grown.d")]
-    assert 0 == run("import", "large.csv", "--types", "ticks=DOUBLE").exit_code
+    assert 0 == run("import", "large.csv", "--types", "ticks=DOUBLE", "--overwrite").exit_code
     assert [2**53] == [row["root.grown.d.ticks"] for row in rows(run, "SELECT ticks FROM root.grown.d")]
 
 
