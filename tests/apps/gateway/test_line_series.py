@@ -157,10 +157,12 @@ def test_tags_of_lines_are_tags_of_their_series(http, database):
     groups = query(f"SELECT avg(t) FROM root.{database}.** GROUP BY TAGS(site)")["values"]
     assert {"ulm": 3, "a.b": 4, "NULL": 5} == dict(zip(*groups, strict=True))
     assert [[4]] == query(f"COUNT TIMESERIES root.{database}.** WHERE TAGS(site) = 'ulm'")["values"]
-    http.post("/rest/v2/nonQuery", {"sql": f"ALTER TIMESERIES root.{database}.env.x.ulm.t UPSERT TAGS(site=Ulm)"})
+    alter = f"ALTER TIMESERIES root.{database}.env.x.ulm.t UPSERT TAGS"
+    assert "is a level of its path" in http.post("/rest/v2/nonQuery", {"sql": f"{alter}(site=Ulm)"}).json["message"]
+    http.post("/rest/v2/nonQuery", {"sql": f"{alter}(maker=k)"})
     found = query(f"SHOW TIMESERIES root.{database}.** WHERE TAGS(a) = 'x'")
     (tags,) = found["values"][found["column_names"].index("Tags")]
-    assert {"a": "x", "site": "Ulm"} == json.loads(tags)
+    assert {"a": "x", "site": "ulm", "maker": "k"} == json.loads(tags)
 
 
 # -- retention policies ------------------------------------------------------------------------------------------------
