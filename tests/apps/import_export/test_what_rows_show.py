@@ -72,9 +72,9 @@ def spring(*clocks):
 def test_one_row_in_the_skipped_hour_gets_both_options_and_no_fixed_offset(read):
     text = file_of([*spring("01:45", "02:00", "03:00", "03:15"), "2024-07-01 12:00"])
     message = refusal_of(read, text, zone=CHICAGO)
-    assert ["--keep-last", f"--time-zone={CHICAGO}"] == re.findall(r"--\S+", message)
+    assert ["--keep-all", "--keep-last", f"--time-zone={CHICAGO}"] == re.findall(r"--\S+", message)
     assert "2024-03-10 02:00" in message
-    assert ["--keep-last"] == re.findall(r"--\S+", refusal_of(read, text, time_zone=CHICAGO))
+    assert ["--keep-all", "--keep-last"] == re.findall(r"--\S+", refusal_of(read, text, time_zone=CHICAGO))
     assert ms("2024-07-01 17:00") == read(text, time_zone=CHICAGO, keep_last=True).times[-1:]
 
 
