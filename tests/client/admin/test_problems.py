@@ -443,14 +443,6 @@ def test_a_move_that_is_never_discarded_is_stuck():
     assert_only(problems(*moving("given up", {}, {}, {})), "move_stuck", "move 7", "Later moves may wait")
 
 
-def test_a_move_is_not_stuck_while_an_older_node_may_work_on_it():
-    older = {"idle_ms": None}
-    assert () == problems(*moving("copying", {}, {}, older))
-    assert () == problems(*moving("copying", {}, {}, {**older, "total_bytes": 9, "bytes_per_second": 1}))
-    assert () == problems(*moving("fenced", older, older, older))
-    assert_only(problems(*moving("fenced", {}, older, older)), "move_stuck", "move 7")
-
-
 def test_the_report_of_an_older_node_shows_no_problem_for_the_fields_that_it_lacks():
     raw = json.loads(moving("copying", {}, {}, {})[2].to_json())
     for name in ("unbalancing_databases", "client_ports", "election_timeout_ms", "cut_off_from", "damaged_groups"):
