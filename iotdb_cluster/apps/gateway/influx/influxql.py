@@ -19,6 +19,7 @@ STATEMENTS_MAX_COUNT = 1_000
 
 _STATEMENT = re.compile(r'(?:"(?:[^"\\]++|\\.)*+"?|[^";]++)++', re.DOTALL)
 _NAME = r"""("(?:[^"\\]++|\\.)++"|[^\s";]++)"""
+_DURATION = re.compile(r"(?:[0-9]++(?:mo|ms|[ywdhms])?+)*+|INF", re.IGNORECASE)
 _FOR_EVER = re.compile(r"(?:0++[a-z]*+)*+|INF", re.IGNORECASE)
 _OPTIONS = r"(?:\s+DURATION\s+(\w++))?(?:\s+REPLICATION\s+\d++)?(?:\s+SHARD\s+DURATION\s+\w++)?"
 _FORMS = {
@@ -71,6 +72,8 @@ class InfluxQL:
 
         Only a new database gets the duration as its TTL, so running a setup script again deletes nothing.
         """
+        if not _DURATION.fullmatch(duration):
+            raise RequestError(f"the duration {duration[:40]!r} is not valid: write it as 7d, 1h30m or INF")
         is_new = database not in self._names(sql_path(database))
         if is_new and _FOR_EVER.fullmatch(duration):
             self._session.set_storage_group(path_of(database))
