@@ -97,11 +97,11 @@ class DeleteStatements:
                 if not await self._targets.have_match(pattern, targets[pattern]):
                     raise PathNotFound(f"{pattern} matches no time series; nothing was deleted")
         elif not distinct:
-            advice = await UnmatchedPaths(self._node, self._update.session, self._update.finder).advice_for_change(
-                patterns
+            paths = UnmatchedPaths(self._node, self._update.session, self._update.finder)
+            raise PathNotFound(
+                await paths.refusal_of_change(patterns)
+                or f"Timeseries [{', '.join(patterns)}] does not exist or is represented by device template"
             )
-            reason = advice or " or is represented by device template"
-            raise PathNotFound(f"Timeseries [{', '.join(patterns)}] does not exist{reason}")
         await self.check_unmatched([pattern for pattern in targets if not targets[pattern]])
         self._update.affected += distinct
         await self._writes.delete_series(self._targets.to_send(targets), self._deadline, self._targets.series)

@@ -88,8 +88,8 @@ class SeriesStatements:
             paths.check_series(path)
         matches = [known.schema for known in (await self._finder.named([path]))[path]]
         if not matches:
-            advice = await UnmatchedPaths(self._node, self._session, self._finder).advice_for_change([path])
-            raise PathNotFound(f"Path [{path}] does not exist{advice}")
+            refusal = await UnmatchedPaths(self._node, self._session, self._finder).refusal_of_change([path])
+            raise PathNotFound(refusal or f"Path [{path}] does not exist")
         changes = [(each, replace(each, props=self._altered(each, statement))) for each in matches]
         realiased = [(before, after) for before, after in changes if _alias_of(before) != _alias_of(after)]
         refusal = "The alias is duplicated with the name or alias of other measurement"

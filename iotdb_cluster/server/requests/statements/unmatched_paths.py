@@ -82,14 +82,14 @@ class UnmatchedPaths:
         """Return the end of a message that suggests a pattern with matches for a query, or "" if there is none."""
         return await self._series_below(pattern) or await self._name_below(pattern) or await self._similar(pattern)
 
-    async def advice_for_change(self, patterns: Sequence[str]) -> str:
-        """Return the end of the message that no series to delete or alter exists, if some lie below the patterns.
+    async def refusal_of_change(self, patterns: Sequence[str]) -> str:
+        """Return the message for a change whose patterns match no series although some lie below them, or else "".
 
-        IoTDB's own client libraries get IoTDB's message alone.
+        It is always "" for IoTDB's own client libraries, which get IoTDB's message.
         """
         for pattern in patterns[:MOST_UNMATCHED] if self._session.kind.refuses_doubtful_queries else ():
             if advice := await self._series_below(pattern):
-                return advice
+                return f"{self._text(pattern)} matches no series{advice}"
         return ""
 
     async def _listed(self, patterns: Sequence[str]) -> list[str]:
