@@ -144,7 +144,7 @@ def test_formats_hold_the_same_rows(run: Callable[..., Result], tmp_path) -> Non
 
 
 def test_the_first_statement_that_fails_ends_it(run: Callable[..., Result]) -> None:
-    done = run("sql", "-e", "SELECT x FROM root.none", "-e", "INSERT INTO root.e.d(timestamp, s) VALUES(9, 9)")
+    done = run("sql", "-e", "SELECT x FROM", "-e", "INSERT INTO root.e.d(timestamp, s) VALUES(9, 9)")
     assert 1 == done.exit_code
     assert isinstance(done.exception, ClusterError)
     assert "9" not in run("sql", "--format", "csv", "-e", "SELECT s FROM root.e.d WHERE time = 9").stdout

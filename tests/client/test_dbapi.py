@@ -110,7 +110,7 @@ def test_a_failed_statement_does_not_stop_later_batches(connection: iotdb_cluste
     ("statement", "kind", "code"),
     [
         ("SELCT", "ProgrammingError", 401),
-        ("SELECT s FROM root.pep.nothing", "ProgrammingError", 401),
+        ("SELECT nothing FROM root.pep.d", "ProgrammingError", 301),
         ("SET STORAGE GROUP TO root.pep.d", "Error", None),
         ("CREATE TIMESERIES root.pep.d.i WITH DATATYPE=INT32, ENCODING=RLE", "IntegrityError", 300),
     ],
