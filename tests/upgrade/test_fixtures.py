@@ -57,6 +57,7 @@ def case_of(number, scenario):
     return pytest.param(number, scenario, marks=() if (number, scenario) == QUICK_CASE else marker)
 
 
+@pytest.mark.timeout(900)  # Four nodes of a recent format need minutes of CPU time.
 @pytest.mark.parametrize(("number", "scenario"), [case_of(*each) for each in ALL_FIXTURES])
 def test_a_directory_opens_whole_and_stays_so(number, scenario):
     scene = Opened(f"format{number}-{scenario}")
