@@ -176,7 +176,7 @@ def test_after_a_jump_of_days_a_nightly_delete_cannot_take_all_points():
     assert 0 < scene.count < DAYS
 
 
-@pytest.mark.parametrize(("years", "condition"), [(10, "time > now() - 10m"), (-50, "time < now() - 10m")])
+@pytest.mark.parametrize(("years", "condition"), [(10, "time > now() - 10m"), (-50, "time < now() - 600s")])
 def test_a_delete_with_now_is_accepted_if_the_wrong_clock_can_only_make_it_delete_less(years, condition):
     scene = ClockScene(has_ttl=False)
     scene.set_error(years * YEAR_MS)
