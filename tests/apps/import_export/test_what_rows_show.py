@@ -127,6 +127,11 @@ def test_one_message_names_all_options(read):
     assert {"a": [1.002, 1.004], "b": [1, 3]} == store.values
 
 
+def test_an_unreadable_row_does_not_hide_the_open_order_of_the_dates(read):
+    message = refusal_of(read, file_of(["3/4/2024 10:00", "3/4/2024 10:01", "never"]))
+    assert {"--bad-rows", "--time-format"} <= set(re.findall(r"--[a-z-]+", message))
+
+
 @pytest.mark.parametrize("placeholder", ["-", "n/a"])
 def test_a_unit_that_alternates_with_a_placeholder_names_no_devices(read, placeholder):
     rows = [f"2024-03-14 10:{n:02},{n},{placeholder if n % 2 else 'kwh'}\n" for n in range(20)]

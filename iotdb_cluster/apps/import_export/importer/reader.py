@@ -217,7 +217,9 @@ class Reader:
 
     def _refuse(self, number: int, cells: Sequence[str], reason: str) -> None:
         where = f"{self.layout.file}, {self.table.unit} {number}{',' if reason.startswith('column') else ':'}"
-        raise UnreadableRow(f"{where} {reason}")
+        # This row ends the check. An open order of the dates must not wait for the next run, and may be the cause.
+        doubts = dict.fromkeys(self.layout.doubts if self.layout.is_order_open else ())
+        raise UnreadableRow(". Also, ".join([f"{where} {reason}", *doubts]))
 
     def _keys(self, batch: Batch, faults: dict[int, str]) -> NDArray[np.intp]:
         """Return for each row the position in `keys` of the device and measurement that it names.
