@@ -75,19 +75,19 @@ def test_a_series_is_renamed_while_its_neighbour_is_written(scene, name, alias):
 
 def test_histories_are_merged_and_the_wider_type_counts(scene):
     scene.run(
-        f"CREATE TIMESERIES {NEW}.bar DOUBLE ATTRIBUTES(unit=kPa)",
+        f"CREATE TIMESERIES {NEW}.bar DOUBLE TAGS(hall=south)",
         f"CREATE TIMESERIES {OLD}.count INT64",
         f"CREATE TIMESERIES {NEW}.count INT32",
         f"INSERT INTO {OLD}(time, count) VALUES ({scene.start}, {2**60 + 1})",
     )
     insert(scene, NEW, 1, 0.25)
     insert(scene, NEW, 9, 0.1)
-    assert "keeps its attribute unit 'kPa', and does not get 'bar'" in scene.rename(OLD, NEW)
+    assert "keeps its tag hall 'south', and does not get 'north'" in scene.rename(OLD, NEW)
     assert {0: 3.5, 1: 0.25, 9: 0.1} == bars(scene, NEW)
     assert [(scene.start, 2**60 + 1)] == scene.rows(f"SELECT count FROM {NEW}")
     alias, data_type, tags, attributes = scene.schema()[f"{NEW}.bar"]
     assert ("pressure", "DOUBLE") == (alias, data_type)
-    assert ({"hall": "north"}, {"unit": "kPa"}) == (json.loads(tags), json.loads(attributes))
+    assert ({"hall": "south"}, {"unit": "bar"}) == (json.loads(tags), json.loads(attributes))
 
 
 @pytest.mark.parametrize(
