@@ -83,7 +83,7 @@ def test_all_days_of_a_database_have_one_schema(server, dest):
 
 
 def test_times_beyond_the_calendar_are_set_aside_and_texts_that_are_not_utf_8_are_kept(server, dest):
-    with Session(server.address, dialect="2020") as session:
+    with Session(server.address, dialect="2020", elapsed_times=True) as session:
         session.insert_tablet("root.a.d", ["t"], ["TEXT"], [-(2**62), 5, 2**62], [[b"a", b"\xff", b"b"]])
     done = command("publish", dest, "--node", server.address)
 
