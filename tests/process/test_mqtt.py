@@ -62,7 +62,10 @@ class Command:
         (["mqtt://127.0.0.1", "--broker-ca-file", "ca.pem"], "write mqtts://"),
         (["mqtt://127.0.0.1", "--broker-protocol", "4"], "choose 5 or 3.1.1"),
         (["mqtt://127.0.0.1", "--time-format", "sec"], "--time-format 'sec': pass one of"),
-        (["mqtt://127.0.0.1", "--time-format", "%Y-%m-%d %Q"], "--time-format '%Y-%m-%d %Q': pass one of"),
+        (
+            ["mqtt://127.0.0.1", "--time-format", "%Y-%m-%d %Q"],
+            "--time-format '%Y-%m-%d %Q': has the unknown code '%Q'",
+        ),
     ],
 )
 def test_wrong_options_are_refused(arguments, words):

@@ -18,7 +18,7 @@ from iotdb_cluster.apps.mqtt.remarks import About, Remarks
 from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.client.tables.local_times import is_skipped, offset_before_gap
 from iotdb_cluster.client.tables.time_units import SECONDS, unit_of
-from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.errors import CommandRefused, ValueRefused
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.dates.digit_dates import digit_date_format
@@ -59,7 +59,10 @@ _NAIVE_1970 = datetime(1970, 1, 1)  # noqa: DTZ001 - local times have no zone
 
 def checked_time_format(given: str) -> str:
     """Return a `--time-format` in basic codes. Refuses an invalid one, with which no message would have a timestamp."""
-    form = in_basic_codes(given)
+    try:
+        form = in_basic_codes(given)
+    except ValueRefused as error:
+        raise CommandRefused(error.message) from error
     if "%" in form and not has_year(form):
         raise CommandRefused(
             f"--time-format {given!r}: has no year. Pass a format with %Y, or --time-key '', which stores the time of "
