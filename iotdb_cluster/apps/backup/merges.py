@@ -20,7 +20,7 @@ from iotdb_cluster.apps.backup.saved_rows import files_within, renamed_path, run
 from iotdb_cluster.apps.copying.live_database import LiveDatabase, SeriesTypes
 from iotdb_cluster.apps.copying.progress import Progress
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import key_conflicts
-from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.errors import CommandRefused, PathNotFound, RequestError
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, rows_by_device
 from iotdb_cluster.storage.columns.frames import Column, Mask
@@ -272,7 +272,12 @@ class Merger:
             self._counts.different += comparison.different.points
             return comparison.missing
 
-        with_expired_rows = self._live.watched_writer(missing_of).write(rows)
+        try:
+            with_expired_rows = self._live.watched_writer(missing_of).write(rows)
+        except RequestError as error:
+            if error.code != PathNotFound.code:
+                raise
+            raise CommandRefused(f"{error.message} during the merge: try again") from error
         expired = sum(self._live.compare(block).missing.points for block in with_expired_rows)
         self._note_expired(expired)
         return rows.points - expired - (self._counts.different - different_before)

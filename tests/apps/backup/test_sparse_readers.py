@@ -8,7 +8,6 @@ from unittest.mock import Mock
 import pyarrow.parquet as pq
 import pytest
 
-from iotdb_cluster.apps.backup import day_files
 from iotdb_cluster.apps.import_export.exporter import exporter, formats, sparse_series
 from iotdb_cluster.apps.import_export.exporter.exporter import export_query
 from iotdb_cluster.apps.pipe import copier
@@ -16,7 +15,7 @@ from iotdb_cluster.client.calls import sparse_blocks
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.protocol.payloads import packed_rows
 from iotdb_cluster.server.requests.into import copied_points
-from iotdb_cluster.storage.columns import sparse, wide_arrays
+from iotdb_cluster.storage.columns import listed_tables, sparse, wide_arrays
 from iotdb_cluster.types.schema import DataType
 from tests.apps.backup.conftest import command
 from tests.client.internal import internal
@@ -213,7 +212,7 @@ def test_a_published_day_has_the_same_rows_from_lists_as_from_cells(plant, serve
         return [(pq.ParquetFile(file).read(), pq.read_metadata(file).metadata) for file in files]
 
     from_cells = published("cells")
-    monkeypatch.setattr(day_files, "COLUMNS_MAX", 0)
+    monkeypatch.setattr(listed_tables, "COLUMNS_MAX", 0)
     monkeypatch.setattr(wide_arrays, "LAYER_CELLS", 64)
     assert 2 == len(from_cells)
     assert from_cells == published("lists")

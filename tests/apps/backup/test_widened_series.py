@@ -67,6 +67,7 @@ def test_a_merge_replaces_no_point_of_a_series_that_is_widened_meanwhile(server,
         return overlaps(live, rows)
 
     monkeypatch.setattr(LiveDatabase, "overlaps", after_widening)
+    assert "try again" in server.refusal("restore", dest, "--merge")
     output = server.run("restore", dest, "--merge")
     assert ("1 point written" in output, "1 point there with another value" in output) == (True, True)
     assert [(1, 1), (2, 2.5), (3, 2**60)] == server.sql("SELECT v FROM root.a.d")

@@ -6,6 +6,7 @@ import pytest
 
 from iotdb_cluster.cluster.controllers.members import replicas
 from iotdb_cluster.cluster.controllers.members.replicas import is_missing
+from iotdb_cluster.cluster.metagroup.state import MetaState
 from tests.topology.rosters import ids, node, promoted, roster_of, settled
 
 
@@ -48,6 +49,6 @@ def test_a_replica_is_dropped_only_when_no_files_are_pulled_into_its_directory(m
         flushing=SimpleNamespace(is_busy=False),
         store=SimpleNamespace(ordering=SimpleNamespace(stop=lambda: True)),
     )
-    controller = replicas.ReplicaController(context, None, None, maker, None)
+    controller = replicas.ReplicaController(context, SimpleNamespace(state=MetaState()), None, maker, None)
     assert controller._is_settled(roster_of(10, 20, 30, replica_num=2), member) is not is_receiving
     assert dropped == ([] if is_receiving else [member])
