@@ -342,10 +342,9 @@ def test_an_export_that_ended_early_goes_on_where_it_was(
         InternalSession, "query", lambda self, sql, **more: asked.append(sql) or query(self, sql, **more)
     )
     assert f"{ROWS} rows\n" == run("export", source, file, "--resume").stdout
-    only_columns, rest = (
-        f"SELECT d FROM root.out WHERE {times}" for times in ("time >= 1 AND time <= 0", "time >= 40")
-    )
-    assert ([only_columns, rest] if source == "root.out.d" else [source]) == asked
+    select, moment = "SELECT d FROM root.out WHERE time >=", "1970-01-01T00:00:00.{:03}+00:00".format
+    only_columns, rest = f"{select} {moment(1)} AND time <= {moment(0)}", f"{select} {moment(40)}"
+    assert (["SHOW DATABASES", only_columns, rest] if source == "root.out.d" else [source]) == asked
     assert (
         whole.read_bytes() == file.read_bytes() if ending != "parquet" else pq.read_table(whole) == pq.read_table(file)
     )

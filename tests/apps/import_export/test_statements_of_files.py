@@ -151,7 +151,7 @@ def test_units_become_attributes_and_a_conflict_is_named(tmp_path):
 
         done = run_import(",Deg C,inches,,", "21,1,5,idle")
         assert (1, 1) == (done.status, done.err.count("--same-units"))
-        assert 0 == run_import(",Deg C,inches,,", "21,1,5,idle", "--same-units").status
+        assert 0 == run_import(",Deg C,inches,,", "21,1,5,idle", "--same-units", "--overwrite").status
         assert stored == attributes("root.lab.d")
 
         for device, series in (("aliased", "t1 DOUBLE ATTRIBUTES"), ("tagged", "temp DOUBLE TAGS")):
