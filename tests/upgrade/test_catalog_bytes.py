@@ -12,7 +12,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import (
 )
 from iotdb_cluster.storage.timeseries.parquet.partitions import Partition, PartitionState
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.formats import FORMAT_9
+from iotdb_cluster.types.formats import FORMAT_9, MINIMUM_FORMAT
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
 
 SHARES = bucket_shares(bytes([3, 119]), bytes([32, 1]))
@@ -61,10 +61,10 @@ def described(partitions):
     return [(each.span, each.state, each.files, [file.facts for file in each.files]) for each in partitions]
 
 
-def test_a_catalog_is_written_as_these_bytes_but_names_at_least_format_12():
+def test_a_catalog_is_written_as_these_bytes_but_names_at_least_the_minimum_format():
     disk = MemoryDisk()
     save_catalog(disk, "g", CATALOG)
-    root = FILES["g/manifest"].decode().partition("\n")[2].replace('"format": 9', '"format": 12')
+    root = FILES["g/manifest"].decode().partition("\n")[2].replace('"format": 9', f'"format": {MINIMUM_FORMAT}')
     assert FILES | {"g/manifest": framed(CATALOG_VERSION, root)} == disk.files
 
 

@@ -21,7 +21,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import (
     Manifest,
 )
 from iotdb_cluster.types.buckets import Buckets, is_in
-from iotdb_cluster.types.formats import FORMAT_2, Feature, supports
+from iotdb_cluster.types.formats import MINIMUM_FORMAT, Feature, supports
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.paths import is_prefix, nodes_of
 
@@ -39,7 +39,7 @@ class MoveContent:
     deletions: tuple[Deletion, ...] = ()
     version: int = MANIFEST_VERSION
     """The version of the manifest's encoding. It is 1 only in a move that was begun in format 1."""
-    format: int = field(default=FORMAT_2, compare=False)
+    format: int = field(default=MINIMUM_FORMAT, compare=False)
     """A format that the source's cluster has reached. It decides how lists of deleted time ranges are encoded."""
 
     @classmethod
