@@ -5,6 +5,7 @@ fields of each line in a random order, and a value of OPC UA in a line of its ow
 Assistant are synthetic, in the form that these collectors use.
 """
 
+import gzip
 import http.client
 import itertools
 from collections.abc import Callable, Iterator
@@ -187,11 +188,20 @@ def one_line(sensor: int) -> Iterator[bytes]:
         yield f"room,sensor=s{sensor} a={_decimal(random)},b={_decimal(random)},c={_decimal(random)} {time_ns}".encode()
 
 
-def posts(port: int, database: str, bodies: Bodies) -> Iterator[None]:
-    """Each step sends the next body."""
+def few_lines(sensors: int) -> Iterator[bytes]:
+    """A line with three values for each sensor, as a small gateway sends them."""
+    return map(b"\n".join, zip(*map(one_line, range(sensors)), strict=True))
+
+
+def posts(port: int, database: str, bodies: Bodies, *, like_telegraf: bool = False) -> Iterator[None]:
+    """Each step sends the next body. Telegraf compresses it with gzip, and sends it in chunks."""
+    path = f"/write?db={database}&u=root&p=root"
     with closing(http.client.HTTPConnection(LOOPBACK, port)) as connection:
         for body in bodies():
-            connection.request("POST", f"/write?db={database}&u=root&p=root", body)
+            if like_telegraf:
+                connection.request("POST", path, [gzip.compress(body)], {"Content-Encoding": "gzip"})
+            else:
+                connection.request("POST", path, body)
             response = connection.getresponse()
             if (text := response.read()) or response.status != 204:
                 raise RuntimeError(f"the lines were refused with {response.status}: {text[:300]!r}")

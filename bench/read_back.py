@@ -1,4 +1,4 @@
-"""Checks that a cluster holds exactly the points of some lines, by reading every one of them."""
+"""Checks that a cluster holds exactly the points that were sent, by reading every one of them."""
 
 import re
 from collections.abc import Iterable, Iterator
@@ -6,6 +6,7 @@ from functools import cache
 
 import numpy as np
 
+from bench.writers import NAMES, ROWS, Tablet
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.storage.columns.sparse import cells_of
 from iotdb_cluster.types.paths import node_of
@@ -17,8 +18,23 @@ _FIELD = re.compile(r'([^,=]+)=(?:"([^"]*)"|([0-9]+)i|([^,]+))')
 
 
 def check_points(session: Session, database: str, bodies: Iterable[bytes]) -> None:
-    """Compare the number of points and the sum of their hashes. The lines must be those of `collectors`."""
-    sent, stored = _checksum(_sent(database, bodies)), _checksum(_stored(session, database))
+    """The lines must be those of `collectors`."""
+    compare(session, database, _sent(database, bodies))
+
+
+def check_tablets(session: Session, database: str, tablets: Iterable[Tablet]) -> None:
+    points = (
+        (f"root.{database}.d{tablet.device}", name, time_ms, value)
+        for tablet in tablets
+        for name, values in zip(NAMES, tablet.values.tolist(), strict=True)
+        for time_ms, value in zip(range(tablet.first_ms, tablet.first_ms + ROWS), values, strict=True)
+    )
+    compare(session, database, points)
+
+
+def compare(session: Session, database: str, points: Iterable[_Point]) -> None:
+    """Compare the number of points and the sum of their hashes."""
+    sent, stored = _checksum(points), _checksum(stored_points(session, database))
     if sent != stored:
         raise AssertionError(f"root.{database} has {stored[0]} points, which differ from the {sent[0]} that were sent")
 
@@ -45,7 +61,7 @@ def _device_of(database: str, head: str) -> str:
     return ".".join(["root", database, *map(node_of, [measurement, *values])])
 
 
-def _stored(session: Session, database: str) -> Iterator[_Point]:
+def stored_points(session: Session, database: str) -> Iterator[_Point]:
     for block in session.scan(f"root.{database}.**"):
         devices = np.array(block.devices, object).repeat(block.counts)
         for _, cells in cells_of(block.columns, len(block)):

@@ -26,7 +26,7 @@ DATABASE = "sensors"
 TABLE = f"root.{DATABASE}.room"
 FIELDS = ("a", "b", "c")
 
-_VALUES = (3.14, 20.5, 977.25)
+VALUES = (3.14, 20.5, 977.25)
 _ACCOUNT = {"username": "root", "password": "root"}
 _SUCCESS = 200
 _REDIRECT = 400
@@ -69,7 +69,7 @@ def inserts(share: Share) -> Iterator[None]:
     with closing(_connect(idl.TSIService, share)) as client:
         session = client.openSession(idl.TSOpenSessionReq(**_ACCOUNT)).sessionId
         for name, time_ms in share.rows():
-            request = idl.TSInsertReq(session, f"{TABLE}.{name}", list(FIELDS), list(map(str, _VALUES)), time_ms)
+            request = idl.TSInsertReq(session, f"{TABLE}.{name}", list(FIELDS), list(map(str, VALUES)), time_ms)
             yield _check(client.insert(request).statusType, _SUCCESS)
 
 
@@ -80,7 +80,7 @@ def records(share: Share) -> Iterator[None]:
     with closing(_connect(idl.IClientRPCService, share)) as client:
         session = client.openSession(login).sessionId
         for name, time_ms in share.rows():
-            values = b"".join([struct.pack(">bd", DataType.DOUBLE, value) for value in _VALUES])
+            values = b"".join([struct.pack(">bd", DataType.DOUBLE, value) for value in VALUES])
             request = idl.TSInsertRecordReq(session, f"{TABLE}.{name}", list(FIELDS), values, time_ms, isAligned=False)
             yield _check(client.insertRecord(request), _SUCCESS, _REDIRECT)
 

@@ -9,11 +9,12 @@ import itertools
 import socket
 import struct
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.protocol.wire import structs_v3
@@ -173,16 +174,45 @@ def text_rows(port: int, database: str) -> Iterator[None]:
         yield thrift.write("insertRowInBatch", before + time_ms.to_bytes(8) * ROWS + after)
 
 
+class Tablet(NamedTuple):
+    """1,000 rows of one device, a millisecond apart."""
+
+    device: int
+    first_ms: int
+    values: NDArray[np.float64]
+    """A row for each of the `NAMES`."""
+
+
+def noisy_tablets(devices: int = 1, begin_ms: int = BEGIN_MS) -> Iterator[Tablet]:
+    """Random doubles with all digits, for a random one of some devices."""
+    random = np.random.default_rng(begin_ms)
+    for first_ms in itertools.count(begin_ms, ROWS):
+        yield Tablet(int(random.integers(devices)), first_ms, random.random((FIELDS, ROWS)))
+
+
+def fleet_tablets(devices: int) -> Iterator[Tablet]:
+    """Random walks with two decimals. The devices report the same span of time in turn, so their files get merged."""
+    random = np.random.default_rng(1)
+    for first_ms in itertools.count(BEGIN_MS, ROWS):
+        for device in range(devices):
+            yield Tablet(device, first_ms, (2_000 + random.integers(-5, 6, (FIELDS, ROWS)).cumsum(axis=1)) / 100)
+
+
 def tablets(
     port: int, database: str, *, is_current: bool, devices: int = 1, begin_ms: int = BEGIN_MS
 ) -> Iterator[None]:
-    """`insertTablet`, or `insertBatch` of 2020, with 1,000 rows of one of some devices."""
-    thrift, random = Thrift(port, is_current=is_current), np.random.default_rng(begin_ms)
+    """Send `noisy_tablets`."""
+    return send_tablets(port, database, noisy_tablets(devices, begin_ms), is_current=is_current)
+
+
+def send_tablets(port: int, database: str, sent: Iterable[Tablet], *, is_current: bool) -> Iterator[None]:
+    """Each step sends the next tablet with `insertTablet`, or with `insertBatch` of 2020."""
+    thrift = Thrift(port, is_current=is_current)
     fields = {"sessionId": thrift.session, "measurements": NAMES, "types": [DataType.DOUBLE] * FIELDS, "size": ROWS}
-    for first in itertools.count(begin_ms, ROWS):
-        device = f"root.{database}.d{random.integers(devices)}"
-        fields["timestamps"] = np.arange(first, first + ROWS, dtype=">i8").tobytes()
-        fields["values"] = random.random(ROWS * FIELDS).astype(">f8").tobytes()
+    for tablet in sent:
+        device = f"root.{database}.d{tablet.device}"
+        fields["timestamps"] = np.arange(tablet.first_ms, tablet.first_ms + ROWS, dtype=">i8").tobytes()
+        fields["values"] = tablet.values.astype(">f8").tobytes()
         if is_current:
             method, request = "insertTablet", structs_v3.TSInsertTabletReq(prefixPath=device, isAligned=False, **fields)
         else:

@@ -5,7 +5,7 @@ from pathlib import Path
 from bench.systems.clickhouse import ClickHouse
 from bench.systems.cluster import EarlierRelease, OtherPython, Unconverted
 from bench.systems.duck import DuckDb
-from bench.systems.servers import Etcd, InfluxDb, IoTDb, QuestDb
+from bench.systems.servers import Etcd, Floor, InfluxDb, IoTDb, QuestDb
 from bench.systems.system import System
 
 BESIDE = {
@@ -13,6 +13,7 @@ BESIDE = {
     "release:FORMAT@COMMIT": "another commit that writes this format",
     "unconverted": "this release on a built history that is not ordered by series",
     "python:PATH": "this release on another interpreter, such as the bin/python of another virtual environment",
+    "floor": "a bare Python program that only receives, syncs and stores the requests of one client",
     "iotdb:PORT": "an empty Apache IoTDB that you have started on this port of 127.0.0.1",
     "influxdb": "InfluxDB 1.x (Debian package influxdb)",
     "questdb": "QuestDB from Maven Central (needs java and mvn)",
@@ -32,6 +33,8 @@ def system_of(name: str, directory: Path, release_nodes: int) -> System:
         return Unconverted(directory, release_nodes)
     if kind == "python":
         return OtherPython(directory, argument, release_nodes)
+    if kind == "floor":
+        return Floor(directory, release_nodes)
     if kind == "iotdb":
         return IoTDb(directory, int(argument))
     plain = {"influxdb": InfluxDb, "questdb": QuestDb, "etcd": Etcd, "duckdb": DuckDb, "clickhouse": ClickHouse}

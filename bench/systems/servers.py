@@ -5,8 +5,10 @@ import os
 import shutil
 import socket
 import subprocess
+import sys
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -169,6 +171,40 @@ class Etcd(_Server):
             "etcd has a leader",
         )
         self.follower_port = next(port for port in ports[:3] if port != self._port)
+
+    def cpu_s(self) -> float:
+        return sum(map(process_cpu_s, self._pids))
+
+
+class Floor(_Server):
+    """The bare program of `floor_server`, as one process or as a leader with two followers."""
+
+    name = "floor"
+    protocols = frozenset({Protocol.CURRENT, Protocol.LINES})
+
+    def __init__(self, directory: Path, nodes: int) -> None:
+        super().__init__(directory)
+        self._nodes = nodes
+        self._flushed_points = 0
+
+    def start(self) -> None:
+        ports, self._pids = _free_ports(self._nodes), []
+        self._port, self.follower_port = ports[0], ports[-1]
+        for port in ports:
+            (self.directory / str(port)).mkdir()
+            role = ["leader", *ports[1:]] if port == self._port else ["follower", self._port]
+            command = [sys.executable, Path(__file__).parents[1] / "floor_server.py", self.directory / str(port), port]
+            self._pids.append(self._spawn(list(map(str, command + role)), "python3", {}))
+        for port in ports:
+            wait_for(partial(_http, port, "/flush", b""), "the floor responds")
+
+    def flush(self) -> None:
+        self._flushed_points += int(_http(self._port, "/flush", b""))
+
+    def check_count(self, expected: int) -> None:
+        """Compare the number of points that were flushed since the last check."""
+        points, self._flushed_points = self._flushed_points, 0
+        assert expected == points, f"the floor has stored {points} of {expected} points"
 
     def cpu_s(self) -> float:
         return sum(map(process_cpu_s, self._pids))

@@ -9,12 +9,12 @@ from typing import NamedTuple
 
 import numpy as np
 
-from bench import sensors
+from bench import read_back, sensors
 from bench.load import Burst, Load, Writer
 from bench.run import Run
 from bench.sensors import DATABASE, FIELDS, TABLE, Share
 from bench.systems.cluster import Cluster
-from bench.systems.servers import Etcd, InfluxDb
+from bench.systems.servers import Etcd, Floor, InfluxDb
 from bench.systems.system import Protocol, System
 from bench.workloads.writes import check_points
 from bench.writers import BEGIN_MS, STEP_MS
@@ -23,6 +23,7 @@ from tests.client.internal import internal
 TURNS = 8
 """Each system writes this many times, for `--seconds` in all."""
 WARM_UP_S = 0.25
+FIRST_VALUE = 0.5
 PLANT_DEVICES = 20_000
 OVERSIZED_DEVICES, OVERSIZED_WARM_UP = 100_000, 60_000
 """A node has prepared writes for fewer devices than the warm-up has. So no measured request finds one."""
@@ -111,14 +112,24 @@ def _measure(run: Run, case: Case) -> None:
         run.add(f"{case.name}, rows/s", system, float(np.median([burst.per_s for burst in own])))
     for cluster in run.clusters:
         check_points(cluster, len(FIELDS) * (devices + unmeasured[cluster] + counts[cluster]))
+        if case.protocol is Protocol.V2020:
+            _check_values(cluster)
         cluster.session.execute(f"DROP DATABASE root.{DATABASE}")
+
+
+def _check_values(cluster: Cluster) -> None:
+    """Read every point. The first row of a device has created its series, and all later ones have the same values."""
+    expected = dict(zip(FIELDS, sensors.VALUES, strict=True))
+    for device, name, time_ms, value in read_back.stored_points(cluster.session, DATABASE):
+        if value != (FIRST_VALUE if time_ms < BEGIN_MS else expected[name]):
+            raise AssertionError(f"{device}.{name} has the value {value} at {time_ms}")
 
 
 def _create_fleet(cluster: Cluster, count: int) -> None:
     cluster.leader_of(DATABASE)
     internal(cluster.session).tag_keys(TABLE, ["sensor"])
     table = {"device": list(map(sensors.name_of, range(count))), "time": np.full(count, BEGIN_MS - STEP_MS)}
-    cluster.session.insert_table(table | dict.fromkeys(FIELDS, np.full(count, 0.5)), prefix=TABLE)
+    cluster.session.insert_table(table | dict.fromkeys(FIELDS, np.full(count, FIRST_VALUE)), prefix=TABLE)
 
 
 def _clients(system: System, case: Case, devices: int) -> list[Writer]:
@@ -128,6 +139,10 @@ def _clients(system: System, case: Case, devices: int) -> list[Writer]:
         return [
             partial(sensors.puts, Share(port, range(number, devices, case.clients))) for number in range(case.clients)
         ]
+    if isinstance(system, Floor):
+        port = system.follower_port if case.is_forwarded else system.port(Protocol.CURRENT, DATABASE)
+        is_served = case.write is sensors.records and case.clients == 1
+        return [partial(case.write, Share(port, range(devices)))] if is_served else []
     if case.protocol not in system.protocols:
         return []
     port, ca_file = system.port(case.protocol, DATABASE), None
@@ -154,6 +169,9 @@ def _warm_up(load: Load, least: int) -> int:
 def _flushed_cpu_s(system: System) -> float:
     """InfluxDB and etcd have no command for a flush, so their time may lack that work."""
     if isinstance(system, InfluxDb | Etcd):
+        return system.cpu_s()
+    if isinstance(system, Floor):
+        system.flush()
         return system.cpu_s()
     assert isinstance(system, Cluster)
     system.session.execute("FLUSH")

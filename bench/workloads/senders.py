@@ -10,8 +10,8 @@ from typing import NamedTuple
 from bench import collectors, read_back, writers
 from bench.load import Load
 from bench.run import Run
-from bench.systems.cluster import Cluster, EarlierRelease
-from bench.systems.servers import InfluxDb
+from bench.systems.cluster import Cluster
+from bench.systems.servers import Floor, InfluxDb
 from bench.systems.system import Protocol, System, wait_for
 
 ROUNDS = 4
@@ -26,6 +26,8 @@ FIRST_REQUESTS = 8
 """They create the series of a case."""
 CONNECTIONS = 30
 SENDERS = 4
+SPARSE_SCANS_FROM = 13
+"""The releases of earlier formats would take minutes to return the empty cells of a PLC."""
 _QUIET_S, _QUIET_SHARE = 0.5, 0.03
 """A node has finished its work if it uses less than this share of a core for so many seconds."""
 
@@ -38,11 +40,20 @@ class Case(NamedTuple):
     """The line protocol of each client. The clients send at the same time."""
     write: Callable[[int, str], Iterator[None]] | None = None
     """The one client of a case that uses IoTDB's interface instead."""
+    tablets: Callable[[], Iterator[writers.Tablet]] | None = None
+    """What the one client of a case sends with `insertTablet`."""
     round_requests_max: int = ROUND_REQUESTS_MAX
+    like_telegraf: bool = False
+    """If true, the bodies are compressed and sent in chunks."""
 
     @property
     def protocol(self) -> Protocol:
         return Protocol.LINES if self.senders else Protocol.CURRENT
+
+    def suits(self, system: System) -> bool:
+        if isinstance(system, Floor):
+            return self.write is None and len(self.senders) <= 1
+        return self.protocol in system.protocols
 
 
 _BATCH_POINTS = writers.ROWS * writers.FIELDS
@@ -60,6 +71,7 @@ CASES = (
         [partial(collectors.system_metrics, collectors.HOSTS)],
     ),
     Case("system metrics of 1 host", _HOST_POINTS, [partial(collectors.system_metrics, 1)]),
+    Case("Telegraf's requests for 1 host", _HOST_POINTS, [partial(collectors.system_metrics, 1)], like_telegraf=True),
     Case("OPC UA recipe, 5,000 tags", writers.ROWS, [_RECIPE]),
     Case("OPC UA defaults, 500 tags", 2 * writers.ROWS, [_DEFAULTS]),
     Case(f"OPC UA recipe, {SENDERS} senders", writers.ROWS, [partial(_RECIPE, host=host) for host in _HOSTS]),
@@ -72,9 +84,17 @@ CASES = (
     Case("own clocks, skewed", _BATCH_POINTS, [partial(collectors.own_clocks, writers.ROWS, skew_s=60)]),
     Case("own clocks, changing order", _BATCH_POINTS, [partial(collectors.own_clocks, writers.ROWS, is_shuffled=True)]),
     Case("one line, 1 connection", 3, [partial(collectors.one_line, 0)]),
+    Case(
+        "one line, 20 connections",
+        3,
+        [partial(collectors.one_line, sensor) for sensor in range(20)],
+        round_requests_max=2_000,
+    ),
+    Case("a dozen lines", 12 * 3, [partial(collectors.few_lines, 12)]),
     Case("plain `insertRecords`", _BATCH_POINTS, write=partial(writers.records, of_fields=10)),
     Case("`insertRecords` of changed fields", _BATCH_POINTS, write=partial(writers.records, of_fields=20)),
-    Case("`insertTablet`", _BATCH_POINTS, write=partial(writers.tablets, is_current=True)),
+    Case("`insertTablet`", _BATCH_POINTS, tablets=writers.noisy_tablets),
+    Case("`insertTablet` of a fleet", _BATCH_POINTS, tablets=partial(writers.fleet_tablets, 20)),
 )
 
 _Clients = Mapping[System, Sequence[Iterator[None]]]
@@ -93,7 +113,8 @@ def senders(run: Run) -> None:
             _measure(run, case, f"senders{number}")
     if run.only in (name := f"one line, {CONNECTIONS} connections"):
         for system in run.systems:
-            run.add(f"{name}, CPU ms", system, _concurrent_ms(system, "sensors", run.seconds))
+            if not isinstance(system, Floor):
+                run.add(f"{name}, CPU ms", system, _concurrent_ms(system, "sensors", run.seconds))
 
 
 def _measure(run: Run, case: Case, database: str) -> None:
@@ -102,20 +123,34 @@ def _measure(run: Run, case: Case, database: str) -> None:
     requests = FIRST_REQUESTS + ROUNDS * TURNS * turn_requests
     bodies = [list(islice(sender(), requests)) for sender in case.senders]
     clients: dict[System, list[Iterator[None]]] = {}
-    for system in (each for each in run.systems if case.protocol in each.protocols):
+    for system in filter(case.suits, run.systems):
         port = _port(system, case.protocol, database)
-        posts = [collectors.posts(port, database, own.__iter__) for own in bodies]
-        clients[system] = [case.write(port, database)] if case.write else posts
+        if case.write:
+            clients[system] = [case.write(port, database)]
+        elif case.tablets:
+            clients[system] = [writers.send_tablets(port, database, case.tablets(), is_current=True)]
+        else:
+            post = partial(collectors.posts, port, database, like_telegraf=case.like_telegraf)
+            clients[system] = [post(own.__iter__) for own in bodies]
     first_ms = _cpu_ms(clients, database, [[FIRST_REQUESTS]])
     for system, cpu_ms in _cpu_ms(clients, database, [[turn_requests] * TURNS] * ROUNDS).items():
         run.add(f"{case.name}, CPU ms", system, cpu_ms)
     for system, cpu_ms in first_ms.items():
         run.add(f"{case.name}, first requests, CPU ms", system, cpu_ms)
+    points = case.points * requests * client_count
+    for system in clients:
+        if isinstance(system, Floor):
+            system.check_count(points)
     for cluster in run.clusters:
-        _check_count(cluster, database, case.points * requests * client_count)
-        # An earlier release would take minutes to return the empty cells of a PLC.
-        if bodies and not isinstance(cluster, EarlierRelease):
+        _check_count(cluster, database, points)
+        if cluster.storage_format < SPARSE_SCANS_FROM or case.write:
+            continue
+        before_s = cluster.cpu_s()
+        if case.tablets:
+            read_back.check_tablets(cluster.session, database, islice(case.tablets(), requests))
+        else:
             read_back.check_points(cluster.session, database, chain.from_iterable(bodies))
+        run.add(f"{case.name}, reading all points, CPU ms", cluster, 1000 * (cluster.cpu_s() - before_s))
 
 
 def _port(system: System, protocol: Protocol, database: str) -> int:
@@ -133,7 +168,7 @@ def _cpu_ms(clients: _Clients, database: str, rounds: Sequence[Sequence[int]]) -
     systems = list(clients)
     idle_shares = _busy_shares(systems)
     begun_at_s, before_s = time.monotonic(), {system: _cpu_s(system) for system in systems}
-    with ThreadPoolExecutor(SENDERS) as threads:
+    with ThreadPoolExecutor(max(map(len, clients.values()))) as threads:
         for turns in rounds:
             for count in turns:
                 for own in clients.values():
@@ -186,10 +221,12 @@ def _flush(system: System) -> None:
     """InfluxDB has no command for that. It writes a snapshot when its cache is full, or when the writes pause."""
     if isinstance(system, Cluster):
         system.session.execute("FLUSH")
+    elif isinstance(system, Floor):
+        system.flush()
 
 
 def _cpu_s(system: System) -> float:
-    if isinstance(system, InfluxDb):
+    if isinstance(system, InfluxDb | Floor):
         return system.cpu_s()
     assert isinstance(system, Cluster)
     return system.cpu_s() + system.gateway_cpu_s()

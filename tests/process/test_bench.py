@@ -184,6 +184,8 @@ def test_a_workload_without_a_table_is_refused_before_it_runs(small_page, capsys
         "weighted --beside duckdb",
         "records --nodes 1 --only kinds",
         "senders --nodes 1 --only changed",
+        "senders --nodes 1 --only fleet --beside floor",
+        "senders --nodes 1 --only Telegraf --beside floor",
         "sensors --only plant",
         "costs --only single --beside python:.venv/bin/python",
     ],
