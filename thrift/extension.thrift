@@ -709,8 +709,10 @@ service ClientExtension extends rpc.TSIService {
    * Rows of the first device and of some others. The node keeps nothing open. The client asks again for
    * the devices that were not read, and first for the last one of the page if that has a time to resume at.
    * The scan may have a condition, a limit or an aggregation (payloads.md).
+   * With `forCollisions`, the node's own gateway also gets the series that the user may only write. It never shows them
+   * to the user, but needs them to move a colliding value to a free timestamp.
    */
-  ScanAnswer queryDevices(1: i64 sessionId, 2: binary scan)
+  ScanAnswer queryDevices(1: i64 sessionId, 2: binary scan, 3: bool forCollisions)
 
   /**
    * From format 6 on, for the sender of a pipe. Each one may be repeated. docs/internals/pipes.md says what they do, and

@@ -455,9 +455,12 @@ class BaseSession:
         """Take note that this session has deleted points. This class remembers nothing."""
 
     def _read_stored(self, stored: StoredPoints) -> None:
-        """Add the stored points around a collision. Series that the user may not read seem to have none."""
+        """Add the stored points around a collision.
+
+        Series that the user may not read seem to have none, except to a gateway whose user may write them.
+        """
         for scan in stored.scans():
-            for page in self._devices.scan_pages(*scan, RowChoice.WITH_VALUES):
+            for page in self._devices.scan_pages(*scan, RowChoice.WITH_VALUES, for_collisions=True):
                 stored.add_page(rows_in(page))
 
     def _warn(self, *messages: str | None) -> None:

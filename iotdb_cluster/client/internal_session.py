@@ -199,7 +199,7 @@ class InternalSession(BaseSession):
         return self._devices.scan_pages(devices, measurements, first, last, RowChoice.WITH_VALUES)
 
     def read_stored(self, stored: StoredPoints) -> None:
-        """Add the stored points around a collision. Series that the user may not read seem to have none."""
+        """Add the stored points around a collision, as far as this session may see them."""
         self._read_stored(stored)
 
     def own_schema_version(self, pattern: str) -> int:

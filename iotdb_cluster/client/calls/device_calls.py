@@ -101,8 +101,13 @@ class DeviceCalls:
         first: int | None,
         last: int | None,
         rows: RowChoice,
+        *,
+        for_collisions: bool = False,
     ) -> Iterator[DeviceBlock]:
-        """Yield a block for each response. It may have `SparseColumns`, which are too large to be expanded."""
+        """Yield a block for each response. It may have `SparseColumns`, which are too large to be expanded.
+
+        For `for_collisions`, see `queryDevices` in the IDL.
+        """
         if isinstance(measurements, str):
             raise ValueRefused(f"measurements: a list of names is needed, not the string {measurements!r}")
         written = self.devices(devices).paths if isinstance(devices, str) else tuple(devices)
@@ -119,23 +124,27 @@ class DeviceCalls:
             rows=rows,
             takes_sparse_pages=True,
         )
-        for block in self.query(scan):
+        for block in self.query(scan, for_collisions=for_collisions):
             # Programs get the devices in their own spelling.
             yield replace(block, devices=tuple(map(written.__getitem__, block.positions.tolist())))
 
     def query(
-        self, scan: DeviceScan, note_version: Callable[[int | None], None] = lambda version: None
+        self,
+        scan: DeviceScan,
+        note_version: Callable[[int | None], None] = lambda version: None,
+        *,
+        for_collisions: bool = False,
     ) -> Iterator[DeviceBlock]:
         def ask(request: DeviceScan) -> Any:
-            answer = self._call("queryDevices", encode_scan(request))
+            answer = self._call("queryDevices", encode_scan(request), for_collisions)
             note_version(answer.ownVersion)
             return answer
 
         return _blocks(scan, ask)
 
-    def _call(self, method: str, argument: str | bytes) -> Any:
+    def _call(self, method: str, *arguments: object) -> Any:
         def attempt(login: Login, timeout_ms: int) -> Any:
-            answer = login.client.call(method, (login.session_id, argument), timeout_ms)
+            answer = login.client.call(method, (login.session_id, *arguments), timeout_ms)
             check(answer.status)
             return answer
 

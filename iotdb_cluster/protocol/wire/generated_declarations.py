@@ -261,7 +261,7 @@ SERVICES: dict[str, Any] = {
         'findRecordings': (((1, 'sessionId', 10, False, None), (2, 'devices', ('list', 11), False, None)), ((0, 'success', ('list', 11), False, None),)),
         'schemaVersion': (((1, 'sessionId', 10, False, None), (2, 'pattern', 11, False, None)), ((0, 'success', 'SchemaVersionAnswer', False, None),)),
         'listDevices': (((1, 'sessionId', 10, False, None), (2, 'pattern', 11, False, None)), ((0, 'success', 'DevicesAnswer', False, None),)),
-        'queryDevices': (((1, 'sessionId', 10, False, None), (2, 'scan', ('binary',), False, None)), ((0, 'success', 'ScanAnswer', False, None),)),
+        'queryDevices': (((1, 'sessionId', 10, False, None), (2, 'scan', ('binary',), False, None), (3, 'forCollisions', 2, False, None)), ((0, 'success', 'ScanAnswer', False, None),)),
         'pipeView': (((1, 'sessionId', 10, False, None), (2, 'database', 11, False, None), (3, 'name', 11, False, None), (4, 'creates', 2, False, None)), ((0, 'success', 'PipeAnswer', False, None),)),
         'pipeStep': (((1, 'sessionId', 10, False, None), (2, 'step', ('binary',), False, None)), ((0, 'success', 'PipeAnswer', False, None),)),
         'pipeSchema': (((1, 'sessionId', 10, False, None), (2, 'database', ('binary',), False, None), (3, 'knownDigest', ('binary',), False, None)), ((0, 'success', 'PipeAnswer', False, None),)),

@@ -83,7 +83,8 @@ class Clients:
         If the accounts cannot be confirmed, the session is opened all the same, and `AccountChecks` limits it.
         """
         await self._learn_accounts()
-        address = forwarded_address(configuration, self._gateway_key) or host_of(caller.name)
+        gateways_client = forwarded_address(configuration, self._gateway_key)
+        address = gateways_client or host_of(caller.name)
         try:
             if ONLY_WRITES in configuration and not username:
                 raise WrongLogin("the write has no user name")  # This is no guess, so it needs no hash and no delay.
@@ -103,6 +104,7 @@ class Clients:
         session.password = password or ""
         session.has_current_password = lambda: self._logins.is_current(login, session.password)
         session.kind = kind_at_login(protocol, configuration)
+        session.is_of_gateway = gateways_client is not None
         session.checks_time_units = session.kind.refuses_slips and not states_its_times(configuration)
         is_current = not session.rules.has_2020_syntax
         session.refuses_late_times = session.checks_time_units or (session.kind.refuses_slips and is_current)

@@ -80,6 +80,8 @@ class Session:
     """
     kind: ClientKind = ClientKind.INTERNAL
     """Who has logged in. Continuous queries run in sessions of the default kind."""
+    is_of_gateway: bool = False
+    """True if a process that this node has started, such as its gateway, has proved that it acts for the user."""
     checks_time_units: bool = False
     """True if a written timestamp is refused if it looks like one in another unit."""
     refuses_late_times: bool = False

@@ -9,7 +9,7 @@ from iotdb_cluster.server.query.scan.devices import ReadGrants, scan_devices
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.scan_checks import check_scan
 from iotdb_cluster.server.requests.clients import Clients
-from iotdb_cluster.server.requests.permissions import READ_TIMESERIES, Permissions
+from iotdb_cluster.server.requests.permissions import INSERT_TIMESERIES, READ_TIMESERIES, Permissions
 from iotdb_cluster.server.requests.sessions import Session
 from iotdb_cluster.server.services.convert import status
 from iotdb_cluster.types.paths import stored_path
@@ -40,10 +40,12 @@ class DeviceService:
             )
         return structs.DevicesAnswer(status=status(), devices=data)
 
-    async def query_devices(self, session_id: int, request: bytes, session: Session) -> structs.ScanAnswer:
+    async def query_devices(
+        self, session_id: int, request: bytes, for_collisions: bool | None, session: Session
+    ) -> structs.ScanAnswer:
         scan = decode_scan(request)
         check_scan(scan)
-        finder, grants = await self._begin(session)
+        finder, grants = await self._begin(session, sees_writable=bool(for_collisions) and session.is_of_gateway)
         scanned = await scan_devices(finder, scan, grants)
         return structs.ScanAnswer(
             status=status(),
@@ -53,11 +55,14 @@ class DeviceService:
             ownVersion=await version_after_page(finder, scan.devices[0], grants),
         )
 
-    async def _begin(self, session: Session) -> tuple[RouteFinder, ReadGrants | None]:
+    async def _begin(self, session: Session, *, sees_writable: bool = False) -> tuple[RouteFinder, ReadGrants | None]:
         context = self._statements.new_context(session)
         context.is_abandoned = session.is_abandoned
         context.take_turns(self._node.context.admission, session.user)
         finder = RouteFinder(self._node, context)
         await finder.sync_meta()
         permissions = Permissions(self._node, session)
-        return finder, None if permissions.is_unlimited else ReadGrants(permissions.places(READ_TIMESERIES))
+        if permissions.is_unlimited:
+            return finder, None
+        writable = permissions.places(INSERT_TIMESERIES) if sees_writable else frozenset()
+        return finder, ReadGrants(permissions.places(READ_TIMESERIES) | writable)

@@ -1,6 +1,7 @@
 """The gateway never drops a value of line protocol behind a success, within a request or between two."""
 
 from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import Mock
 
 import pytest
 
@@ -9,7 +10,9 @@ from iotdb_cluster.apps.line_protocol.joined_bodies import Body
 from iotdb_cluster.client.admin.status import ask_cluster
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.collisions.stored_points import Scan
 from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.types.processes.gateway_proof import forwarded_for
 from tests.apps.gateway.rig import gateway
 from tests.apps.gateway.test_refused_writes import listed
 from tests.nodes.rig import one_node
@@ -48,6 +51,31 @@ def test_a_line_moves_past_a_point_that_the_gateway_has_never_seen(post, stored,
     session.insert_row(f"root.{database}.m", T_MS + 1, ["v"], [9])
     assert 204 == post("m v=1 @1", "m v=2 @2").status
     assert [(0, 1), (1, 9), (2, 2)] == stored()
+
+
+def test_a_line_of_an_account_that_may_only_write_moves_past_a_stored_point(node, session, stored, database):
+    session.execute(f"CREATE USER {database}_collector 'a secret'")
+    session.execute(f"GRANT INSERT_TIMESERIES ON root.{database}.** TO USER {database}_collector")
+    session.insert_row(f"root.{database}.m", T_MS + 1, ["v"], [9])
+    login = {"Authorization": f"Token {database}_collector:a secret"}
+    with gateway([node.client_address], key=node.gateway_key) as http:
+        assert 204 == http.post("/write", f"m v=1 {T_NS + 1}\nm v=2 {T_NS + 2}", db=database, headers=login).status
+    assert [(0, 1), (1, 9), (2, 2)] == stored()
+
+
+@pytest.mark.parametrize(("is_gateway", "may_write"), [(True, True), (False, True), (True, False)])
+def test_only_the_gateway_sees_the_points_that_its_user_may_only_write(node, session, database, is_gateway, may_write):
+    user, device = f"{database}_collector", f"root.{database}.m"
+    session.execute(f"CREATE USER {user} 'a secret'")
+    session.execute(f"GRANT INSERT_TIMESERIES ON {device if may_write else 'root.other'}.** TO USER {user}")
+    session.insert_row(device, T_MS, ["v"], [9])
+    stored = Mock(scans=lambda: [Scan([device], ["v"], T_MS, T_MS)])
+    collector = InternalSession([node.client_address], user=user, password="a secret")
+    collector.set_login_options(forwarded=forwarded_for("127.0.0.1", node.gateway_key if is_gateway else "a guess"))
+    with collector:
+        collector.read_stored(stored)
+        assert [] == list(collector.scan([device]))
+    assert (is_gateway and may_write) == stored.add_page.called
 
 
 def test_a_collector_is_asked_to_repeat_its_lines_if_the_stored_points_cannot_be_read(post, stored, monkeypatch):

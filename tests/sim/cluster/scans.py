@@ -55,7 +55,7 @@ class Scanner:
         offered = list(scan.devices[: client.random.choice([2, len(scan.devices)])])
         request = replace(scan, devices=offered)
         began_us = around.scheduler.now_us
-        answer = await client.call_in_session("queryDevices", encode_scan(request))
+        answer = await client.call_in_session("queryDevices", encode_scan(request), False)
         if isinstance(answer, Exception) or answer.status.statusType.code != StatusCode.SUCCESS_STATUS:
             around.trace.note(client.place, "scan failed", client.host, answer)
             client.hang_up()
