@@ -21,14 +21,14 @@ from iotdb_cluster.apps.gateway.rest.bodies import field_of, json_of
 from iotdb_cluster.apps.gateway.result_formats import ARROW, CSV, JSON_MAX_BYTES, TooManyRows, json_items, json_list
 from iotdb_cluster.apps.import_export.csv_output import csv_of, written_parts
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
-from iotdb_cluster.apps.standard_sql.pg_types import pg_type_of
-from iotdb_cluster.apps.standard_sql.protocol.arrow_client import ArrowClient
 from iotdb_cluster.apps.standard_sql.protocol.rows import text_cells
 from iotdb_cluster.client.connections.cluster_secrets import tls_for
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.encoding.pages import plain_floats
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.machine_zones import machine_zone
+from iotdb_cluster.protocol.postgres.arrow_client import ArrowClient
+from iotdb_cluster.protocol.postgres.pg_types import pg_type_of
 from iotdb_cluster.types.dates.posix_zones import posix_name
 from iotdb_cluster.types.dates.time_zones import normalised
 from iotdb_cluster.types.dialect import REMOTE_CLIENT

@@ -8,7 +8,7 @@ from iotdb_cluster.apps.standard_sql.catalog.names import PG_CATALOG, oid_of
 from iotdb_cluster.apps.standard_sql.engine import Query
 from iotdb_cluster.apps.standard_sql.engine.templates import cast, filled
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
-from iotdb_cluster.apps.standard_sql.pg_types import OID, TYPES, PgType
+from iotdb_cluster.protocol.postgres.pg_types import OID, TYPES, PgType
 
 TYPE_NAME = "CASE _0 " + " ".join(f"WHEN {oid} THEN '{kind.sql_name}'" for oid, kind in TYPES.items()) + " END"
 """An SQL template that gives the name of the type whose oid is the argument `_0`."""

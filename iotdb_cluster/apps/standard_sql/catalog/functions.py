@@ -10,7 +10,7 @@ from iotdb_cluster.apps.standard_sql.catalog.names import KEYWORDS, PG_CATALOG, 
 from iotdb_cluster.apps.standard_sql.catalog.pg_catalog import RELATION_NAMES
 from iotdb_cluster.apps.standard_sql.engine.templates import cast, filled, function_name
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
-from iotdb_cluster.apps.standard_sql.pg_types import SERVER_MAJOR
+from iotdb_cluster.protocol.postgres.pg_types import SERVER_MAJOR
 from iotdb_cluster.version import VERSION
 
 Function = Callable[[Context, Sequence[exp.Expr]], exp.Expr]

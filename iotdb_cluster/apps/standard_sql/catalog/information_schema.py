@@ -2,10 +2,10 @@
 
 from collections.abc import Iterator
 
-from iotdb_cluster.apps.standard_sql import pg_types
 from iotdb_cluster.apps.standard_sql.catalog.context import Context
 from iotdb_cluster.apps.standard_sql.catalog.names import INFORMATION_SCHEMA, PG_CATALOG
 from iotdb_cluster.apps.standard_sql.catalog.relation import INTEGER, TEXT, Relation, Row, one_row
+from iotdb_cluster.protocol.postgres import pg_types
 
 _PRECISION_BITS = {pg_types.INT4: 32, pg_types.INT8: 64, pg_types.FLOAT4: 24, pg_types.FLOAT8: 53}
 _DECIMALS_OF_SECONDS = {pg_types.TIMESTAMPTZ: 6, pg_types.DATE: 0}

@@ -16,7 +16,7 @@ from iotdb_cluster.apps.standard_sql.catalog.names import (
     quoted_name,
 )
 from iotdb_cluster.apps.standard_sql.catalog.relation import INTEGER, INTEGERS, TEXT, TEXTS, Relation, Row, one_row
-from iotdb_cluster.apps.standard_sql.pg_types import TYPES, PgType, pg_type_of
+from iotdb_cluster.protocol.postgres.pg_types import TYPES, PgType, pg_type_of
 
 RELATION_NAMES = "pg_relation_names"
 """The name of our own lookup table for casts to `regclass`.

@@ -8,8 +8,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from iotdb_cluster.apps.standard_sql.protocol.commands import CopyFormat
-from iotdb_cluster.apps.standard_sql.protocol.messages import FromServer, int32
 from iotdb_cluster.apps.standard_sql.protocol.rows import data_rows, row_messages, text_cells
+from iotdb_cluster.protocol.postgres.messages import FromServer, int32
 
 _BINARY_HEADER = b"PGCOPY\n\xff\r\n\0" + int32(0) + int32(0)
 _BINARY_TRAILER = struct.pack("!h", -1)

@@ -6,12 +6,12 @@ from decimal import Decimal
 
 import pyarrow as pa
 
-from iotdb_cluster.apps.standard_sql import pg_types
 from iotdb_cluster.apps.standard_sql.engine import Parameter
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
-from iotdb_cluster.apps.standard_sql.pg_types import PgType
-from iotdb_cluster.apps.standard_sql.protocol.messages import Body, decoded_text
 from iotdb_cluster.apps.standard_sql.protocol.rows import NUMERIC_BASE_DIGITS, NUMERIC_NEGATIVE
+from iotdb_cluster.protocol.postgres import pg_types
+from iotdb_cluster.protocol.postgres.messages import Body, decoded_text
+from iotdb_cluster.protocol.postgres.pg_types import PgType
 
 _NUMBER_LAYOUTS = {
     pg_types.BOOL: "!?",

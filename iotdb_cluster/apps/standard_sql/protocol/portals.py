@@ -8,8 +8,8 @@ import pyarrow as pa
 
 from iotdb_cluster.apps.standard_sql.engine import Parameter
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
-from iotdb_cluster.apps.standard_sql.pg_types import PgType
 from iotdb_cluster.apps.standard_sql.protocol.commands import Statement
+from iotdb_cluster.protocol.postgres.pg_types import PgType
 
 UNNAMED = ""
 

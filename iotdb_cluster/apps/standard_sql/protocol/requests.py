@@ -11,11 +11,8 @@ from iotdb_cluster.apps.standard_sql.backends import IDLE, Backend
 from iotdb_cluster.apps.standard_sql.catalog.casts import oid_parameters
 from iotdb_cluster.apps.standard_sql.engine.parsing import check_arrays
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState, StatementTimedOut
-from iotdb_cluster.apps.standard_sql.pg_types import TEXT, TYPES, pg_type_of
 from iotdb_cluster.apps.standard_sql.protocol import commands
-from iotdb_cluster.apps.standard_sql.protocol.channel import Channel, Message
 from iotdb_cluster.apps.standard_sql.protocol.copy_out import copy_messages, copy_response
-from iotdb_cluster.apps.standard_sql.protocol.messages import Body, FromClient, FromServer, error_body, string
 from iotdb_cluster.apps.standard_sql.protocol.parameters import parameter_of
 from iotdb_cluster.apps.standard_sql.protocol.portals import UNNAMED, Portal, Prepared, RowStream, formats_for
 from iotdb_cluster.apps.standard_sql.protocol.rows import data_rows, row_description
@@ -23,6 +20,9 @@ from iotdb_cluster.apps.standard_sql.protocol.session import SqlSession, query_i
 from iotdb_cluster.apps.standard_sql.protocol.tokens import split_statements
 from iotdb_cluster.apps.standard_sql.protocol.transaction import Status
 from iotdb_cluster.apps.standard_sql.protocol.variables import REPORTED
+from iotdb_cluster.protocol.postgres.channel import Channel, Message
+from iotdb_cluster.protocol.postgres.messages import Body, FromClient, FromServer, error_body, string
+from iotdb_cluster.protocol.postgres.pg_types import TEXT, TYPES, pg_type_of
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.helpers.sizes import MIB
 

@@ -9,11 +9,12 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from iotdb_cluster.apps.standard_sql import pg_types
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
-from iotdb_cluster.apps.standard_sql.pg_types import pg_type_of
-from iotdb_cluster.apps.standard_sql.protocol.messages import FromServer, int32, string
-from iotdb_cluster.apps.standard_sql.protocol.time_texts import date_texts, interval_text, time_texts, timestamp_texts
+from iotdb_cluster.apps.standard_sql.protocol.time_texts import date_texts, time_texts, timestamp_texts
+from iotdb_cluster.protocol.postgres import pg_types
+from iotdb_cluster.protocol.postgres.interval_text import interval_text
+from iotdb_cluster.protocol.postgres.messages import FromServer, int32, string
+from iotdb_cluster.protocol.postgres.pg_types import pg_type_of
 
 DAYS_TO_2000 = 10_957
 MICROSECONDS_TO_2000 = DAYS_TO_2000 * 86_400_000_000

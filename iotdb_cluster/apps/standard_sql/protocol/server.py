@@ -20,16 +20,16 @@ from iotdb_cluster.apps.standard_sql.engine.workspaces import Workspaces
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.apps.standard_sql.node_address import NodeAddress
 from iotdb_cluster.apps.standard_sql.protocol import login
-from iotdb_cluster.apps.standard_sql.protocol.channel import Channel
 from iotdb_cluster.apps.standard_sql.protocol.exits import Exit, ExitProcess, FailureRun, exit_process
 from iotdb_cluster.apps.standard_sql.protocol.limits import QueryGuard, Watchdog
-from iotdb_cluster.apps.standard_sql.protocol.messages import AUTHENTICATION_OK, FromServer, error_body, int32
 from iotdb_cluster.apps.standard_sql.protocol.requests import RequestLoop
 from iotdb_cluster.apps.standard_sql.protocol.session import SqlSession
 from iotdb_cluster.apps.standard_sql.protocol.startup import CancelRequest, LoginRequest, receive_startup
 from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import Unreachable
+from iotdb_cluster.protocol.postgres.channel import Channel
+from iotdb_cluster.protocol.postgres.messages import AUTHENTICATION_OK, FromServer, error_body, int32
 from iotdb_cluster.protocol.rpc.stream import Stream
 from iotdb_cluster.server.node.certificates import node_certificates
 from iotdb_cluster.settings import Settings

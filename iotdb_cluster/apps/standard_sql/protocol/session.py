@@ -13,7 +13,6 @@ from iotdb_cluster.apps.standard_sql.engine import Engine, Parameter, Query, Row
 from iotdb_cluster.apps.standard_sql.engine.zone_warnings import warning_about
 from iotdb_cluster.apps.standard_sql.engine.zones import known_zone
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
-from iotdb_cluster.apps.standard_sql.pg_types import pg_type_of
 from iotdb_cluster.apps.standard_sql.protocol import commands
 from iotdb_cluster.apps.standard_sql.protocol.command_parser import parse_statement
 from iotdb_cluster.apps.standard_sql.protocol.commands import Statement
@@ -29,6 +28,7 @@ from iotdb_cluster.apps.standard_sql.protocol.portals import (
 )
 from iotdb_cluster.apps.standard_sql.protocol.transaction import Status, Transaction
 from iotdb_cluster.apps.standard_sql.protocol.variables import Variables
+from iotdb_cluster.protocol.postgres.pg_types import pg_type_of
 
 LIGHT_TEXT_MAX_CHARACTERS = 4_000
 """The length of the longest statement that counts as quick to parse. Parsing it may use one of the spare permits, so it

@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
-from iotdb_cluster.apps.standard_sql.protocol.channel import Channel
-from iotdb_cluster.apps.standard_sql.protocol.messages import (
+from iotdb_cluster.protocol.postgres.channel import Channel
+from iotdb_cluster.protocol.postgres.messages import (
     CANCEL_REQUEST,
     CLEAR_TEXT_PASSWORD,
     VERSION_3_0,

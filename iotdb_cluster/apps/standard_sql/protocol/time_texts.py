@@ -47,23 +47,6 @@ def _distinct_timestamp_texts(times: pa.Array, time_zone: str) -> pa.Array:
     return _with_infinities(pc.binary_join_element_wise(local, suffixes, ""), numbers)
 
 
-def interval_text(value: pa.MonthDayNano) -> str:
-    years = int(value.months / 12)
-    parts = []
-    follows_negative = False
-    for count, unit in ((years, "year"), (value.months - 12 * years, "mon"), (value.days, "day")):
-        if count:
-            sign = "+" if follows_negative and count > 0 else ""
-            parts.append(f"{sign}{count} {unit}{'' if count == 1 else 's'}")
-            follows_negative = count < 0
-    if value.nanoseconds or not parts:
-        seconds, microseconds = divmod(abs(value.nanoseconds) // 1000, SECOND_US)
-        sign = "-" if value.nanoseconds < 0 else "+" if follows_negative else ""
-        fraction = f".{microseconds:06}".rstrip("0") if microseconds else ""
-        parts.append(f"{sign}{seconds // 3600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}{fraction}")
-    return " ".join(parts)
-
-
 def _is_infinite(numbers: pa.Array) -> pa.Array:
     """Return a mask of the infinite values, which the engine encodes as the largest number and its negative."""
     return pc.equal(pc.abs(numbers), 2 ** (numbers.type.bit_width - 1) - 1)

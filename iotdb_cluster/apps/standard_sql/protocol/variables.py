@@ -7,8 +7,8 @@ from typing import NamedTuple
 from iotdb_cluster.apps.standard_sql.catalog.names import quoted_name
 from iotdb_cluster.apps.standard_sql.engine import Engine
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
-from iotdb_cluster.apps.standard_sql.pg_types import SERVER_MAJOR
 from iotdb_cluster.apps.standard_sql.protocol.tokens import Kind, tokens_of
+from iotdb_cluster.protocol.postgres.pg_types import SERVER_MAJOR
 
 VALUE_MAX_CHARACTERS = 10_000
 

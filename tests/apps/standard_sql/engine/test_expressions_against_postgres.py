@@ -20,8 +20,8 @@ import pytest
 
 from iotdb_cluster.apps.standard_sql.engine import Engine, parse
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
-from iotdb_cluster.apps.standard_sql.pg_types import TYPES, pg_type_of
 from iotdb_cluster.apps.standard_sql.protocol.rows import text_cells
+from iotdb_cluster.protocol.postgres.pg_types import TYPES, pg_type_of
 from tests.apps.standard_sql.engine.postgres import real_postgres
 from tests.apps.standard_sql.engine.random_expressions import ROW_KEYS, ROWS, Form, Operands, forms_of
 

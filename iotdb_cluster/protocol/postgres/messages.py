@@ -3,7 +3,7 @@
 import struct
 from enum import Enum
 
-from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.protocol.postgres.errors import PgError, SqlState
 
 # The first message of a connection has no kind. It begins with one of these numbers.
 VERSION_3_0 = 3 << 16

@@ -9,10 +9,11 @@ from typing import Self
 
 import pyarrow as pa
 
-from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
-from iotdb_cluster.apps.standard_sql.pg_types import BOOL, INT4, INT8, NUMERIC
-from iotdb_cluster.apps.standard_sql.protocol.channel import Channel, Message
-from iotdb_cluster.apps.standard_sql.protocol.messages import (
+from iotdb_cluster.errors import LookUpFailed
+from iotdb_cluster.protocol.network.dialer import dial
+from iotdb_cluster.protocol.postgres.channel import Channel, Message
+from iotdb_cluster.protocol.postgres.errors import PgError, SqlState
+from iotdb_cluster.protocol.postgres.messages import (
     CLEAR_TEXT_PASSWORD,
     VERSION_3_0,
     FromClient,
@@ -21,9 +22,7 @@ from iotdb_cluster.apps.standard_sql.protocol.messages import (
     int32,
     string,
 )
-from iotdb_cluster.client.connections.failover import Address
-from iotdb_cluster.errors import LookUpFailed
-from iotdb_cluster.protocol.network.dialer import dial
+from iotdb_cluster.protocol.postgres.pg_types import BOOL, INT4, INT8, NUMERIC
 from iotdb_cluster.protocol.rpc.stream import Stream
 from iotdb_cluster.tls import Tls, cause_of
 from iotdb_cluster.types.identity import address_text
@@ -52,7 +51,7 @@ class ArrowClient:
     Closing the connection ends the query.
     """
 
-    def __init__(self, address: Address, is_abandoned: Callable[[], bool] = lambda: False) -> None:
+    def __init__(self, address: tuple[str, int], is_abandoned: Callable[[], bool] = lambda: False) -> None:
         self._address = address
         self._is_abandoned = is_abandoned
         self.warnings: list[str] = []

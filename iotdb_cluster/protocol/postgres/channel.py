@@ -5,8 +5,8 @@ import ssl
 import time
 from typing import NamedTuple
 
-from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
-from iotdb_cluster.apps.standard_sql.protocol.messages import Body, int32
+from iotdb_cluster.protocol.postgres.errors import PgError, SqlState
+from iotdb_cluster.protocol.postgres.messages import Body, int32
 from iotdb_cluster.protocol.rpc.stream import Stream
 
 LENGTH_BYTES = 4
