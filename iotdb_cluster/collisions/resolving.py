@@ -174,8 +174,9 @@ def _collisions_with_memory(
     row_of = values.rows
     places = _series_of(write, values) + write.times[row_of]
     # Of several values at one place, the last one counts.
-    earlier = earlier[np.argsort(earlier["series"] + earlier["time"], kind="stable")]
     earlier_places = earlier["series"] + earlier["time"]
+    order = earlier_places.argsort(kind="stable")
+    earlier, earlier_places = earlier[order], earlier_places[order]
     found = earlier_places.searchsorted(places, "right") - 1
     rivals, rests_ns = earlier[found], write.rests_ns[row_of]
     # A value that is not stored yet cannot be what a time without a rest is meant to correct.

@@ -140,7 +140,9 @@ def _deleted_shares(deletion: Deletion, firsts: Times, lasts: Times) -> NDArray[
         since, until = bounds_of(deletion.listed)
         totals = _total_lengths(deletion.listed)
         low, high = until.searchsorted(firsts, "left"), since.searchsorted(lasts, "right")
-        deleted = np.minimum(np.maximum(totals[high] - totals[low], high - low), last - first + 1)
+        lengths = totals[high] - totals[low]
+        counts = high - low
+        deleted = lengths.clip(counts).clip(max=last - first + 1)
     shares: NDArray[np.float64] = deleted / (last - first + 1)
     return shares
 

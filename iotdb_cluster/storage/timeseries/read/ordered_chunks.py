@@ -76,7 +76,8 @@ def _by_start_of_source(parts: Positions) -> Positions:
 
     The order of writing would not do, because the newest file may hold old points.
     """
-    starts = np.full(parts[:, SOURCE].max(initial=0) + 1, GREATEST_TIME)
-    np.minimum.at(starts, parts[:, SOURCE], parts[:, FIRST])
-    found: Positions = parts[np.argsort(starts[parts[:, SOURCE]], kind="stable")]
-    return found
+    sources = parts[:, SOURCE]
+    starts = np.full(sources.max(initial=0) + 1, GREATEST_TIME)
+    np.minimum.at(starts, sources, parts[:, FIRST])
+    order = starts[sources].argsort(kind="stable")
+    return parts[order]

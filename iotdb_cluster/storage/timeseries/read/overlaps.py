@@ -105,7 +105,8 @@ class Overlaps:
         versions = sorted({file.version for file in self._files if file.is_tile})
         numbers = {version: number for number, version in enumerate(versions, 1)}
         layers = np.array([*(numbers[file.version] if file.is_tile else _NO_TILE for file in self._files), _NO_TILE])
-        layer_of = layers[np.minimum(self._parts[self._order, SOURCE], len(self._files))]
+        sources = self._parts[self._order, SOURCE]
+        layer_of = layers.take(sources, mode="clip")
         found = [
             self._pairs_among(places, np.flatnonzero((layer_of != layer) | (layer == _NO_TILE)))
             for layer, places in equal_numbers(layer_of[self._at])
