@@ -38,6 +38,8 @@ PROJECT = Path(__file__).resolve().parents[2]
 GUIDE = sorted((PROJECT / "docs" / "guide").glob("*.md"))
 MANUAL = [PROJECT / "README.md", *GUIDE, *sorted((PROJECT / "docs").glob("*.md"))]
 INTERNALS = sorted((PROJECT / "docs" / "internals").rglob("*.md"))
+SUITES = sorted((PROJECT / "tests").rglob("README.md"))
+"""The pages that describe suites of tests."""
 
 NODE = "127.0.0.1:55560"
 """The client port in examples."""

@@ -10,9 +10,9 @@ from bench.page import as_page
 from iotdb_cluster.apps.gateway.series_metrics import _SeriesCollector
 from iotdb_cluster.settings import Settings
 from tests.project.generated import RARE_METRICS, commands, exposition, generated_files
-from tests.project.pages import GUIDE, INTERNALS, MANUAL, PROJECT, blocks_in
+from tests.project.pages import GUIDE, INTERNALS, MANUAL, PROJECT, SUITES, blocks_in
 
-PAGES = [*MANUAL, PROJECT / "CHANGELOG.md", PROJECT / "CONTRIBUTING.md", *INTERNALS]
+PAGES = [*MANUAL, PROJECT / "CHANGELOG.md", PROJECT / "CONTRIBUTING.md", *INTERNALS, *SUITES]
 REFERENCE = PROJECT / "docs" / "reference.md"
 each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 

@@ -1,4 +1,4 @@
-"""Work follows the change, not the history (docs/internals/testing.md, "The test of work").
+"""Work follows the change, not the history ("The test of work" in README.md).
 
 Each day adds the points of one day, and touches three spans: two by an advancing expiry, and one by a late row.
 """

@@ -1,4 +1,4 @@
-"""Plays one seed of the simulated operator (docs/internals/testing.md, "The simulated operator")."""
+"""Plays one seed of the simulated operator, which README.md describes."""
 
 import traceback
 from dataclasses import dataclass, field
