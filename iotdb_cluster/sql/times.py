@@ -205,6 +205,12 @@ def doubt_about_local_time(text: str, zone: tzinfo, *, is_bound: bool) -> str:
     )
 
 
+def has_offset(text: str) -> bool:
+    """Tell whether a valid timestamp names its offset from UTC, as `2020-02-03 04:05+08:00` does."""
+    found = _TIMESTAMP.fullmatch(text)
+    return found is not None and bool(found[9] or found[12])
+
+
 def rest_of(text: str, precision: Precision) -> int:
     """Return the nanoseconds that `timestamp_of` cuts off from a valid timestamp."""
     found = _TIMESTAMP.fullmatch(text)

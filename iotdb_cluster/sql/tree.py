@@ -38,6 +38,8 @@ class TimeGroups:
     left_open: bool = False
     lacks_midnight: bool = False
     """True if `start` begins a day whose midnight the clocks skip. Later windows of days then begin at midnight."""
+    local_start: int | None = None
+    """With GROUP BY LOCAL TIME, the reading of the local clock from which the windows count (see `local_clock.py`)."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,10 +6,12 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
+from functools import lru_cache
 from typing import Any
 from zoneinfo import ZoneInfo
 
 from tests.random_sql.database import Database, Mistake, Series, Value
+from tests.random_sql.local_windows import HOUR, local_windows
 from tests.random_sql.select import Between, Both, Compare, Condition, Either, FillRule, Item, Not, Select, Windows
 
 NUMBERS = ("INT32", "INT64", "FLOAT", "DOUBLE")
@@ -253,9 +255,16 @@ def _rows(select: Select, columns: list[Column], holds: Callable[[int], bool]) -
 def starts_of(windows: Windows) -> Sequence[int]:
     if windows.unit == "ms":
         return range(windows.start, windows.last + 1, windows.step)
+    if windows.unit == "h":
+        return list(_local_windows(windows))
     days = (windows.last - windows.start) // DAY + 2
     starts = [_days_later(windows.start, number) for number in range(0, max(0, days), windows.step)]
     return [start for start in starts if start <= windows.last]
+
+
+@lru_cache(16)
+def _local_windows(windows: Windows) -> dict[int, int]:
+    return dict(local_windows(windows.start, windows.last + 1, windows.length * HOUR, windows.step * HOUR, ZONE))
 
 
 def _days_later(time: int, days: int) -> int:
@@ -266,6 +275,8 @@ def _days_later(time: int, days: int) -> int:
 
 def end_of(start: int, windows: Windows) -> int:
     """The last time of the window that begins at `start`."""
+    if windows.unit == "h":
+        return _local_windows(windows)[start] - 1
     next_start = start + windows.length if windows.unit == "ms" else _days_later(start, windows.length)
     return min(next_start - 1, windows.last)
 

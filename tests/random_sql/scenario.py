@@ -253,8 +253,9 @@ class _Scenario:
         length, step = draw.randint(1, 20), draw.randint(1, 20)
         windows = Windows(start, start + draw.randint(1, SPAN), length, draw.choice((length, step)), open=True)
         if start == ERAS[1] and draw.random() < 0.7:
+            unit, factor = ("h", 8) if length % 3 == 0 else ("d", 1)
             length, step = draw.choice(((1, 1), (7, 7), (1, 3), (2, 1)))
-            windows = Windows(start, start + DAYS * DAY, length, step, open=True, unit="d")
+            windows = Windows(start, start + DAYS * DAY, factor * length, factor * step, open=True, unit=unit)
         if draw.random() < 0.2:
             return drawn_weighted(draw, self._database, [self._time() for _ in range(2)], windows)
         return drawn(draw, self._database, [self._time() for _ in range(3)], windows)

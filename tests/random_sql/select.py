@@ -77,7 +77,7 @@ class Item:
 
 @dataclass(frozen=True)
 class Windows:
-    """GROUP BY([start, end], length, step), in milliseconds or days; without the end where it is `open`."""
+    """GROUP BY([start, end], length, step), in milliseconds, days or local hours; without the end if it is `open`."""
 
     start: int
     end: int
@@ -88,7 +88,8 @@ class Windows:
 
     def __str__(self) -> str:
         end = f"{self.end})" if self.open else f"{self.end}]"
-        return f"group by([{self.start}, {end}, {self.length}{self.unit}, {self.step}{self.unit})"
+        clause = "group by local time" if self.unit == "h" else "group by"
+        return f"{clause}([{self.start}, {end}, {self.length}{self.unit}, {self.step}{self.unit})"
 
     @property
     def last(self) -> int:

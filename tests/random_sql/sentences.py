@@ -45,6 +45,7 @@ RULES = {
     "grouping": """
         LEVEL = @int | @windows | TAGS ( a ) | SESSION ( @duration ) | VARIATION ( @suffix , @real )
         | CONDITION ( @test , keep >= @int ) | COUNT ( @suffix , @int ) | ( ( @time , @time} , @duration )
+        | LOCAL TIME @windows
     """,
     "key": "TIME DESC | DEVICE | @suffix [DESC] [NULLS FIRST]",
     "fill": "previous [, @duration] | linear | @value",

@@ -163,7 +163,12 @@ class QueryResults:
         schedule, items = statement.schedule, statement.query.items
         calls = [[part.name for part in parts_of(item.expression) if isinstance(part, Call)] for item in items]
         window = schedule.window_at(0)
-        return tuple(map(tuple, calls)), schedule.start_of(window), schedule.end_of(window)
+        return (
+            tuple(map(tuple, calls)),
+            schedule.start_of(window),
+            schedule.end_of(window),
+            schedule.local_clock is None,
+        )
 
     def _refuse_stop(self, query: ContinuousQuery, pair: SeriesPair) -> None:
         refusal = f"the continuous query {query.name} reads "

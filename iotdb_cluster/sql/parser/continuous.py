@@ -11,6 +11,7 @@ from iotdb_cluster.sql.continuous import (
     TakeOverContinuousQuery,
 )
 from iotdb_cluster.sql.expressions import Time, parts_of
+from iotdb_cluster.sql.local_clock import LocalClock
 from iotdb_cluster.sql.parser import select
 from iotdb_cluster.sql.parser.reader import Reader, raise_semantic_error
 from iotdb_cluster.sql.times import add_months, timestamp_of
@@ -42,13 +43,16 @@ def create(reader: Reader) -> CreateContinuousQuery:
     unit, step = (grouping.unit, grouping.step) if isinstance(grouping, tree.TimeGroups) else (every, every)
     if unit is None or step is None:
         raise_semantic_error("CQ: At least one of RESAMPLE EVERY and GROUP BY(interval) needs to be specified.")
+    is_local = isinstance(grouping, tree.TimeGroups) and grouping.local_start is not None
+    reading = 0 if boundary is None else reader.local_reading(boundary)
     if boundary is None:
         # Hours follow today's standard time, since some zones have moved by half an hour since 1970.
         now = to_datetime(source.now, source.zone, source.precision)[0]
-        is_fixed = not (step.months or step.days or unit.months or (every and every.months))
+        is_fixed = not (is_local or step.months or step.days or unit.months or (every and every.months))
         standard = timezone((now.utcoffset() or timedelta()) - (now.dst() or timedelta()))
         boundary = timestamp_of("1970-01-01", standard if is_fixed else source.zone, source.precision)
-    schedule = Schedule(boundary, unit, step, every or step, delay, source.zone, source.precision)
+    clock = LocalClock(boundary, reading, source.zone, source.precision) if is_local else None
+    schedule = Schedule(boundary, unit, step, every or step, delay, source.zone, source.precision, clock)
     months = max(unit.months, step.months, schedule.every.months)
     with suppress(OverflowError):
         add_months(max(boundary, source.now), 3 * months, source.zone, source.precision)

@@ -2,12 +2,13 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from datetime import tzinfo
+from datetime import UTC, tzinfo
 from typing import NamedTuple, NoReturn
 
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.sql import v2020
 from iotdb_cluster.sql.limits import MAX_DEPTH, MAX_PATHS
+from iotdb_cluster.sql.local_clock import reading_at
 from iotdb_cluster.sql.names import name_around, quotes_hint
 from iotdb_cluster.sql.parse_error import ParseError, shown
 from iotdb_cluster.sql.rules import Rules
@@ -18,6 +19,7 @@ from iotdb_cluster.sql.times import (
     add_duration,
     doubt_about_local_time,
     duration_of,
+    has_offset,
     is_timestamp,
     timestamp_of,
     window_length,
@@ -269,6 +271,16 @@ class Reader:
             self.invalid(token, "the time does not fit in 64 bits", is_literal=True)
         self.dates[time] = WrittenDate(start, tuple(durations), literal)
         return time
+
+    def local_reading(self, time: int) -> int:
+        """Return the reading of the local clock (see `local_clock.py`) that was meant by a time of the statement.
+
+        A local time counts as it was written, even if the clocks skip it, as they skip midnight in some zones.
+        """
+        written, source = self.dates.get(time), self.source
+        if written and written.literal and not written.durations and not has_offset(written.literal):
+            return timestamp_of(written.literal, UTC, source.precision)
+        return reading_at(time, source.zone, source.precision)
 
     def doubt_about_dates(self, *, are_bounds: bool) -> str:
         """Return a message about the first date read so far that the clocks repeat or skip, or "" if there is none."""

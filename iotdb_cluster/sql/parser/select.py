@@ -219,6 +219,8 @@ def _grouping(reader: Reader) -> Grouping:
         control = parse_expression(reader)
         reader.expect(",")
         return tree.CountGroups(control, reader.integer("GROUP BY COUNT: the number of rows", 1), _ignores_null(reader))
+    if reader.accept_new("LOCAL", "TIME", "("):
+        return _local_time_groups(reader)
     reader.accept_new("TIME")
     reader.expect("(")
     return _time_groups(reader)
@@ -264,6 +266,17 @@ def _time_groups(reader: Reader) -> tree.TimeGroups:
         raise_semantic_error("Start time should be smaller than endTime in GroupBy")
     lacks_midnight = follows_skipped_midnight(start, reader.source.zone, reader.source.precision)
     return tree.TimeGroups(start, end, unit, step, left_open, lacks_midnight)
+
+
+def _local_time_groups(reader: Reader) -> tree.TimeGroups:
+    groups = _time_groups(reader)
+    step = groups.step
+    # Each window is computed by itself, and so is each of those in an hour that the clocks skip.
+    if not (step.months or step.days) and step.fixed < 60 * reader.source.precision.per_second:
+        raise_semantic_error(
+            "the windows of GROUP BY LOCAL TIME must begin at least a minute apart. For shorter ones, leave out LOCAL"
+        )
+    return replace(groups, local_start=reader.local_reading(groups.start))
 
 
 def _length(reader: Reader, parameter: str) -> CalendarDuration:

@@ -28,8 +28,8 @@ def has_older_rules(query: ContinuousQuery) -> bool:
 def adoption_of_rules(query: ContinuousQuery, precision: Precision, now: int) -> ZoneRulesAdopted:
     """Return the step that gives a query this node's time zone rules.
 
-    If the query's windows use days or months, and the old rules were wrong since the query recorded them, the step also
-    lists the time ranges in which they were wrong.
+    If the query's windows follow the local clock, and the old rules were wrong since the query recorded them, the step
+    also lists the time ranges in which they were wrong.
     """
     # Windows that were computed while the clock was ahead keep their times, too.
     computed = [span.first for span in query.backlog.taken if span.last == ALL_TIMES.last and not span.deleted]
@@ -40,7 +40,7 @@ def adoption_of_rules(query: ContinuousQuery, precision: Precision, now: int) ->
     has_local_days = any(length.days or length.months for length in (schedule.unit, schedule.step))
     has_new_difference = any(differing_times(old.changes, newest.changes, range(old.since_s, since_s)))
     losses = []
-    if has_local_days and has_new_difference:
+    if (has_local_days or schedule.local_clock is not None) and has_new_difference:
         # Earlier differences are listed, too. A new query would store their days twice, unless the user deletes them.
         for seconds in differing_times(old.changes, newest.changes, range(COMPARED_S.start, since_s)):
             first, stop = seconds.start * precision.per_second, seconds.stop * precision.per_second

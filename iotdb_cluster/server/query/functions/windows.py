@@ -22,6 +22,11 @@ POINTS_PER_WINDOW = 4
 """The number of points per window above which a binary search for its bounds is faster than visiting each point."""
 
 
+def block_size(columns: int) -> int:
+    """Return the number of windows whose results, with this number of columns, fit in memory."""
+    return max(1, min(BLOCK_WINDOWS, BLOCK_CELLS // columns))
+
+
 @value
 class Windows:
     """The definition of a sequence of equally long time windows.
@@ -56,7 +61,7 @@ class Grid:
 
     def blocks(self, columns: int) -> Iterator[Grid]:
         """Divide the windows into consecutive grids whose results, with this number of columns, fit in memory."""
-        most = max(1, min(BLOCK_WINDOWS, BLOCK_CELLS // columns))
+        most = block_size(columns)
         if self.count <= most:
             yield self
             return

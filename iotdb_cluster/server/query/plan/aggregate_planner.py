@@ -27,7 +27,7 @@ from iotdb_cluster.server.query.functions.evaluator import Evaluator
 from iotdb_cluster.server.query.functions.groups import kept_rows, row_groups
 from iotdb_cluster.server.query.functions.options import flag
 from iotdb_cluster.server.query.functions.sql_types import kind_of, stored_as
-from iotdb_cluster.server.query.functions.windows import Grid, Groups
+from iotdb_cluster.server.query.functions.windows import Grid, Groups, block_size
 from iotdb_cluster.server.query.operators.evaluate import filter_rows
 from iotdb_cluster.server.query.operators.sort import materialize
 from iotdb_cluster.server.query.operators.streams import Computed, Concat, RowStream, SharedRows, all_rows, in_memory
@@ -35,16 +35,17 @@ from iotdb_cluster.server.query.plan.merged_classes import MergedClasses
 from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope, joined_scope
 from iotdb_cluster.server.query.plan.weighted_clauses import range_of
 from iotdb_cluster.server.query.predicates import Predicate, all_of, time_range
-from iotdb_cluster.server.query.rows import DataTypes, Rows, empty_rows
+from iotdb_cluster.server.query.rows import DataTypes, Rows, concat_columns, empty_rows
 from iotdb_cluster.server.query.scan.read_ahead import DeviceRead, ReadAhead
 from iotdb_cluster.server.query.scan.row_scan import scan_rows
 from iotdb_cluster.server.query.scan.scan_conditions import scan_condition
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.server.query.selection import BOUND_MATCHES
 from iotdb_cluster.sql.expressions import paths_in
-from iotdb_cluster.sql.tree import Grouping, TimeGroups
+from iotdb_cluster.sql.tree import Grouping, TimeGroups, VariationGroups
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.types.paths import split_series
+from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import DataType
 
 _CELLS_TOGETHER = 131_072
@@ -155,7 +156,8 @@ class AggregatePlanner:
         """Return a stream whose rows have the aggregates of all `scopes`, for the windows with `numbers`."""
         scope = scopes[0] if len(scopes) == 1 else joined_scope(scopes)
         if self.calendar is None and self._grouping is not None:
-            return Computed(_types_of(scope), [partial(self._groups_of_rows, scope, self._grouping)])
+            of_rows = self._weighted_groups_of_rows if scope.weighted else self._groups_of_rows
+            return Computed(_types_of(scope), [partial(of_rows, scope, self._grouping)])
         grids = iter([Grid(1)]) if self.calendar is None else self.calendar.grids(numbers)
         if self._merged is not None:
             return Computed(_types_of(scope), chain.from_iterable(map(self._merged.steps, repeat(scopes), grids)))
@@ -167,7 +169,7 @@ class AggregatePlanner:
 
     def _windows(self, scope: Scope, grid: Grid, inputs: Sequence[Input] | None) -> RowStream:
         if scope.weighted:
-            blocks = grid.blocks(len(scope.aggregates) + sum(len(calls) - 1 for calls in scope.weighted.values()))
+            blocks = grid.blocks(_column_count(scope))
             return Computed(_types_of(scope), (partial(self._with_weighted, scope, each, inputs) for each in blocks))
         plan, condition = scope.pushed_calls, all_of(self._times, scope.pushed[0])
         if plan is not None and uses_partial_aggregates(plan, condition, grid):
@@ -187,9 +189,7 @@ class AggregatePlanner:
 
         Its other aggregates are computed in the usual way.
         """
-        assert self.weighted is not None, "the planner has seen the scope"
-        found = iter(await self.weighted.columns(list(chain.from_iterable(scope.weighted.values())), Groups.of(block)))
-        weighted = {place: _total(list(islice(found, len(calls)))) for place, calls in scope.weighted.items()}
+        weighted = await self._weighted_columns(scope, Groups.of(block))
         lasts = block.lasts()
         others: Iterator[Column] = iter(())
         if scope.unweighted is not None:
@@ -197,6 +197,34 @@ class AggregatePlanner:
             others = iter((await all_rows(unweighted)).columns)
         columns = [weighted[place] if place in weighted else next(others) for place in range(len(scope.aggregates))]
         return Rows(lasts if self._shows_last else block.starts(), (*columns, Column(lasts)))
+
+    async def _weighted_columns(self, scope: Scope, windows: Groups) -> dict[int, Column]:
+        """Return the results of a scope's time-weighted aggregates, by their position among all aggregates."""
+        assert self.weighted is not None, "the planner has seen the scope"
+        found = iter(await self.weighted.columns(list(chain.from_iterable(scope.weighted.values())), windows))
+        return {place: _total(list(islice(found, len(calls)))) for place, calls in scope.weighted.items()}
+
+    async def _weighted_groups_of_rows(self, scope: Scope, grouping: Grouping) -> Rows:
+        """Aggregate the groups of GROUP BY VARIATION for a scope with time-weighted aggregates.
+
+        For these, a group lasts until the next one begins, and the last one until the query's time range ends.
+        """
+        assert isinstance(grouping, VariationGroups), "other groups of rows are refused"
+        rows = await self._groups_of_rows(scope.for_row_groups(ignores_null=grouping.ignore_null), grouping)
+        if not len(rows):
+            return empty_rows(_types_of(scope))
+        starts, lasts = rows.times, np.append(rows.times[1:] - 1, GREATEST_TIME)
+        size = block_size(_column_count(scope))
+        blocks = [
+            await self._weighted_columns(scope, Groups(starts[low : low + size], lasts[low : low + size]))
+            for low in range(0, len(rows), size)
+        ]
+        others = iter(rows.columns)
+        columns = [
+            concat_columns([block[place] for block in blocks]) if place in scope.weighted else next(others)
+            for place in range(len(scope.aggregates))
+        ]
+        return Rows(starts, (*columns, *others))
 
     async def _groups_of_rows(self, scope: Scope, grouping: Grouping) -> Rows:
         """Aggregate sessions and other groups whose borders depend on the rows. All rows are read into memory."""
@@ -261,6 +289,11 @@ class AggregatePlanner:
 
     def _between(self, scope: Scope, first: int, last: int) -> RowStream:
         return filtered_rows(scope, time_range(first, last, self._times), self._sources)
+
+
+def _column_count(scope: Scope) -> int:
+    """Return the number of columns that are computed for a scope, with one for each series of a time-weighted total."""
+    return len(scope.aggregates) + sum(len(calls) - 1 for calls in scope.weighted.values())
 
 
 def _total(columns: Sequence[Column]) -> Column:

@@ -16,7 +16,7 @@ from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.server.query.scan.device_classes import DeviceClasses
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.slot_checks import owner_of
-from iotdb_cluster.sql.tree import Query, SortBy, TimeGroups
+from iotdb_cluster.sql.tree import Query, SortBy, TimeGroups, VariationGroups
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import Values, object_array
 from iotdb_cluster.types.identity import META_GROUP
@@ -46,13 +46,15 @@ def can_batch(finder: RouteFinder, bound: BoundQuery) -> bool:
     query must not have the FILL of IoTDB 0.10.
 
     A batch computes all windows of its devices. So time-weighted aggregates are not batched if LIMIT or OFFSET may make
-    some windows unnecessary: the points in those windows could cause a warning, or refuse the query.
+    some windows unnecessary: the points in those windows could cause a warning, or refuse the query. Nor are they
+    with GROUP BY VARIATION, where each device has windows of its own.
     """
     if not bound.query.by_device or bound.query.fill_at:
         return False
     if any(scope.device is None for scope in bound.scopes):
         return False
-    if _may_skip_rows(bound.query) and any(scope.weighted for scope in bound.scopes):
+    has_own_windows = isinstance(bound.query.grouping, VariationGroups)
+    if (has_own_windows or _may_skip_rows(bound.query)) and any(scope.weighted for scope in bound.scopes):
         return False
     return _fits_batch(bound, finder.context)
 

@@ -301,9 +301,10 @@ class _Plan:
     def _limit_chooses_windows(self, order: RowOrder) -> bool:
         """Tell whether LIMIT and OFFSET can select windows before any point is read.
 
-        That is possible because each window is a row, even if it has no points.
+        That is possible if each window is a row, which it is even if it has no points.
         """
-        if self._aggregates.calendar is None or order.needs_sort or self._query.fill or self._query.having:
+        calendar = self._aggregates.calendar
+        if calendar is None or calendar.may_skip_windows or order.needs_sort or self._query.fill or self._query.having:
             return False
         return not any(scope.needs_all_rows for scope in order.scopes)
 

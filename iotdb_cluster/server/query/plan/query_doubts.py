@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from iotdb_cluster.server.query.functions.weighted import Weighted
 from iotdb_cluster.server.query.plan.scopes import BoundQuery
 from iotdb_cluster.server.query.plan.weighted_clauses import calls_of, range_of
+from iotdb_cluster.sql.tree import TimeGroups
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import TAG
 
@@ -23,7 +24,7 @@ def doubts_about(bound: BoundQuery) -> list[str]:
 
 def _unbounded_range(bound: BoundQuery) -> Iterator[str]:
     """Doubt a held value in a query without any bound. A range with only a lower bound means "until now"."""
-    if bound.query.grouping is not None or not bound.scopes[0].aggregates:
+    if isinstance(bound.query.grouping, TimeGroups) or not bound.scopes[0].aggregates:
         return
     carrying = [call for call in calls_of(bound.query) if call.name != Weighted.INCREASE]
     if not carrying:

@@ -295,6 +295,20 @@ class Scope:
             return self
         return replace(self, aggregates=others) if others else None
 
+    def for_row_groups(self, *, ignores_null: bool) -> Scope:
+        """Return the scope whose rows give the groups of GROUP BY VARIATION, and all but the time-weighted aggregates.
+
+        Those read their points by themselves. So their series are left out, unless their rows could begin a group.
+        """
+        others = () if self.unweighted is None else self.unweighted.aggregates
+        series = self.series
+        if ignores_null and self.control is not None and _is_null_without_series(self.control):
+            merged = [path for call in others for each in merged_in(call) for path in each.paths]
+            paths = {*paths_in(self.control, *others), *merged}
+            series = tuple([one for one in series if one.path in paths])
+        outputs = tuple([Path(one.path) for one in series])
+        return replace(self, series=series, aggregates=others, outputs=outputs, keys=(), having=None)
+
     @cached_property
     def last_series(self) -> LastSeries:
         """Return the series of this part of a query (the scope) as the table that SELECT LAST works with.

@@ -8,7 +8,7 @@ from iotdb_cluster.server.query.functions.weighted import TOTALLED, holding_of, 
 from iotdb_cluster.server.query.plan.scopes import Scope
 from iotdb_cluster.server.query.predicates import AllOf, Never, Predicate, TimeTest, all_of
 from iotdb_cluster.sql.expressions import Call, paths_in
-from iotdb_cluster.sql.tree import Query, TimeGroups
+from iotdb_cluster.sql.tree import Query, TimeGroups, VariationGroups
 from iotdb_cluster.types.filters import CompareOp
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
@@ -45,10 +45,11 @@ def check_clauses(query: Query) -> None:
             "its own value, and only the results of increase and time_weighted_sum are added up. Use ALIGN BY DEVICE, "
             "or store the results with SELECT INTO and group those"
         )
-    if query.grouping is not None and not isinstance(query.grouping, TimeGroups):
+    if query.grouping is not None and not isinstance(query.grouping, TimeGroups | VariationGroups):
         raise ExpressionRefused(
-            f"{name} needs windows of time, such as GROUP BY ([start, end), 1h). A group of rows has no clear start "
-            "and end, because the time between two groups belongs to neither"
+            f"{name} needs windows of time, such as GROUP BY ([start, end), 1h), or GROUP BY VARIATION, whose groups "
+            "last until the next one begins. Other groups of rows have no clear end, because the time between two of "
+            "them belongs to neither"
         )
 
 

@@ -58,11 +58,11 @@ class WindowReader:
 
     def bind(self, query: Query, catalog: Catalog, windows: range) -> BoundQuery:
         """Limit a query to some time windows, and resolve its paths against the series in `catalog`."""
-        start, end = self._schedule.start_of(windows.start), self._schedule.end_of(windows.stop - 1)
+        groups = self._schedule.groups_of(windows)
         if isinstance(query.grouping, TimeGroups):
-            query = replace(query, grouping=replace(query.grouping, start=start, end=end))
+            query = replace(query, grouping=groups)
         else:
-            query = _between(query, start, end)
+            query = _between(query, groups.start, groups.end)
         return Binder(query, RULES, self._statements).bind(catalog)
 
     async def pages(self, bound: BoundQuery) -> list[Rows]:

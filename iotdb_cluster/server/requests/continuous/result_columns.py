@@ -28,7 +28,7 @@ def list_result_columns(state: MetaState, name: str, schemas: Sequence[Timeserie
     statement = statement_of(query, state.precision)
     select, schedule = statement.query, statement.schedule
     if isinstance(select.grouping, TimeGroups):
-        select = replace(select, grouping=replace(select.grouping, start=schedule.start_of(0), end=schedule.end_of(0)))
+        select = replace(select, grouping=schedule.groups_of(range(1)))
     known = [KnownSeries(schema, META_GROUP) for schema in sorted(schemas, key=lambda schema: schema.path)]
     matchers = {pattern: RULES.matcher(pattern) for pattern in patterns_of(select)}
     catalog = {

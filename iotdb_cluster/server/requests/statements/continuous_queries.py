@@ -6,7 +6,7 @@ from typing import assert_never
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.clocks.agreed_time import agreed_time_ns
 from iotdb_cluster.cluster.controllers.retention.expiry import has_ttl
-from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows
+from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows, statement_of
 from iotdb_cluster.cluster.controllers.retention.query_reports import error_of, is_stopped, reason_of
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
@@ -46,11 +46,13 @@ from iotdb_cluster.sql.continuous import (
     TakeOverContinuousQuery,
 )
 from iotdb_cluster.sql.expressions import paths_in
+from iotdb_cluster.sql.local_clock import SETBACK_MAX_S
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.dates.clock_changes import COMPARED_S
 from iotdb_cluster.types.dates.datetimes import time_text
 from iotdb_cluster.types.dates.recorded_zones import newest_rules
 from iotdb_cluster.types.dates.time_zones import has_rules, zone_of
+from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.paths import ROOT, split_series
 from iotdb_cluster.types.patterns import BELOW, overlap
@@ -156,11 +158,13 @@ class ContinuousQueryChanges:
         all empty windows from then on.
         """
         unit, session = statement.schedule.unit, self._session
+        precision = self._node.precision
         look_back = 0
         if unit != statement.schedule.step:
             # A day may have 25 hours, so one more is added.
             days = 31 * unit.months + unit.days + bool(unit.months or unit.days)
-            look_back = min(days * self._node.precision.per_day + unit.fixed, ALL_TIMES.last)
+            setback = 0 if statement.schedule.local_clock is None else SETBACK_MAX_S * precision.per_second
+            look_back = min(days * precision.per_day + unit.fixed + setback, ALL_TIMES.last)
         return ContinuousQuery(
             name=statement.name,
             statement=statement.text,
@@ -171,7 +175,7 @@ class ContinuousQueryChanges:
             look_back=look_back,
             reads=tuple(patterns_of(statement.query)),
             writes=target_patterns(statement.query),
-            reach=reach_of(statement.query, self._node.precision),
+            reach=reach_of(statement.query, precision),
         )
 
     async def _enter(self, step: ContinuousQueryStep) -> None:
@@ -189,6 +193,8 @@ async def add_query(node: NodeParts, query: ContinuousQuery, deadline: Deadline)
     for attempts_left in reversed(range(_ATTEMPTS)):
         await node.cluster.catch_up(deadline)
         state = node.cluster.ready_state()
+        if statement_of(query, state.precision).schedule.local_clock is not None:
+            state.require(Feature.LOCAL_WINDOWS)  # Each node parses the stored statement.
         state.continuous_queries.check_new(query)
         step = ContinuousQueryAdded(query, state.continuous_queries.digest, _with_expired_results(state, query))
         try:

@@ -1,6 +1,7 @@
 """A new version of the rules of a time zone gives no day of a continuous query a second result, and loses none."""
 
 from datetime import timedelta, timezone
+from unittest.mock import PropertyMock, patch
 
 import pytest
 
@@ -9,8 +10,11 @@ from iotdb_cluster.cluster.controllers.retention import pending_windows, query_z
 from iotdb_cluster.types.dates import recorded_zones
 from iotdb_cluster.types.dates.clock_changes import LISTED_S, ClockChange
 from iotdb_cluster.types.dates.recorded_zones import RecordedZone
+from iotdb_cluster.types.formats import MINIMUM_FORMAT
+from tests.random_sql.local_windows import local_windows
 from tests.sim.cluster.followers import Followers
 from tests.sim.cluster.moving_scene import new_session
+from tests.sim.cluster.node import SimNode
 from tests.sim.cluster.query_scene import QueryScene
 
 pytestmark = pytest.mark.slow
@@ -158,3 +162,57 @@ def test_a_leader_with_older_rules_keeps_the_recorded_ones(install):
     scene.compute_all_again()
     assert {time: 2 * total for time, total in days.items()} == scene.points("root.daily.d")
     assert [] == scene.problems()
+
+
+def local_query(name, lengths, boundary):
+    body = f"SELECT sum(s) INTO root.{name}.d(s) FROM root.raw.d GROUP BY LOCAL TIME({lengths})"
+    return f"CREATE CQ {name} RESAMPLE BOUNDARY {boundary} BEGIN {body} END"
+
+
+def test_local_windows_follow_both_clock_changes_also_after_late_points_and_deletes(install):
+    scene = ZoneScene()
+    midnight = scene.now - (scene.now - 8 * HOUR_MS) % DAY_MS - 3 * DAY_MS
+    spring, autumn = midnight + 26 * HOUR_MS, midnight + 49 * HOUR_MS
+    offsets = {1_000 * LISTED_S.start: -8, spring: -7, autumn: -8}
+    zone = RecordedZone(ZONE, tuple(ClockChange(time // 1_000, hours * 3_600, 0) for time, hours in offsets.items()))
+    install("2026b", zone)
+    queries = {"shifts": (8, 8, 6), "hours": (1, 1, 0), "nights": (8, 24, 22), "sliding": (2, 1, 0)}
+    scene.write("d", range(midnight, midnight + 60 * HOUR_MS, HOUR_MS // 2))
+    for name, (length, step, hour) in queries.items():
+        scene.run_in_zone(local_query(name, f"{length}h, {step}h", midnight + hour * HOUR_MS))
+
+    def check():
+        scene.come_to_rest()
+        for name, (length, step, hour) in queries.items():
+            windows = local_windows(midnight + hour * HOUR_MS, scene.now, length * HOUR_MS, step * HOUR_MS, zone)
+            points = scene.written["d"].items()
+            sums = {start: sum(value for time, value in points if start <= time < end) for start, end in windows}
+            assert {start: total for start, total in sums.items() if total} == scene.points(f"root.{name}.d"), name
+
+    check()
+    assert [14, 18] == [total for total in scene.points("root.shifts.d").values() if total != 16][:2]
+    # These lie in the last minute of windows that the change has made longer.
+    for time in (autumn + HOUR_MS - 1, autumn + 5 * HOUR_MS - 1, spring):
+        scene.write("d", [time], 100)
+        check()
+    scene.sql(f"DELETE FROM root.raw.d.s WHERE time >= {spring} AND time < {spring + HOUR_MS}")
+    del scene.written["d"][spring], scene.written["d"][spring + HOUR_MS // 2]
+    check()
+
+
+def test_outdated_rules_are_a_loss_for_local_windows(install):
+    install("2025b", OLD_RULES)
+    scene = ZoneScene().begin()
+    scene.run_in_zone(local_query("local", "8h", scene.first_midnight))
+    install("2026b", scene.new_rules(1))
+    scene.restart_and_rest()
+    assert {"daily", "local"} == {row[1] for row in scene.rows("SHOW CQ LOSSES")}
+
+
+def test_a_cluster_of_the_previous_format_stores_no_local_windows():
+    with patch.object(SimNode, "newest_format", PropertyMock(return_value=MINIMUM_FORMAT)):
+        scene = ZoneScene()
+        scene.write("d", [scene.start])
+        refusal = scene.attempt(local_query("local", "8h", scene.start), scene.nodes[0], new_session())
+    assert "GROUP BY LOCAL TIME need release 0.14.0 on all nodes" in str(refusal)
+    assert () == scene.queries.queries
