@@ -94,6 +94,8 @@ class Feature(Enum):
     NEWCOMERS = FORMAT_14, "the record of the nodes that still receive their share of the data"
     SHARED_TIME_LISTS = FORMAT_14, "lists of deleted time ranges that several series share"
 
+    FULL_FILES = FORMAT_14, "data files whose columns can have no empty cells"
+
     RECORDED_RENAMES = FORMAT_14, "renames"
 
     REFILLS_BY_SERIES = FORMAT_14, "losses of continuous queries that a merge withdraws series by series"
