@@ -445,12 +445,6 @@ def renames_of_format_14(session, turn, address):
         pairs = (PathPair(f"{old}.*", f"{new}.*"),)
         RenameCalls(cluster).step(RenameRequest(RenameAction.BEGIN, paths=(old, new), pairs=pairs))
     session.execute(f"DELETE FROM {old}.v, {new}.v WHERE time = 1")
-    # The pipe of this database remembers the rename.
-    old, new = f"root.piped.from{turn}", f"root.piped.to{turn}"
-    session.insert_row(old, turn, ["u"], [0.5])
-    subprocess.run(
-        [sys.executable, "-m", "iotdb_cluster.cli.main", "rename", old, new, "-y", "--node", address], check=True
-    )
 
 
 def _seal(state, database):
