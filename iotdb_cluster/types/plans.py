@@ -83,6 +83,8 @@ class PlanKind(IntEnum):
     """Data group, format 13. `str path | str token`: like DELETE_TIMESERIES, if the watch has seen no write."""
     REFUSE_EARLIER_RUNS = 101
     """Data group, format 13. `str database | i64 index`: refuses the results of runs that began before this index."""
+    DELETE_RENAMED_TIMESERIES = 102
+    """Data group, format 14. Like DELETE_WATCHED_TIMESERIES, for series whose points live on under other paths."""
 
 
 @value
@@ -305,6 +307,8 @@ class DeleteTimeseriesPlan:
     named: NamedSeries | None = None
     watch: str = ""
     """The token of a watch, if the plan may apply only while that watch has seen no write. `named` is then None."""
+    is_renamed: bool = False
+    """True if a rename has copied the points, so a pipe's centre does not have their only copy. Needs a `watch`."""
 
 
 @value

@@ -2,6 +2,7 @@
 
 import pytest
 
+from iotdb_cluster.cluster.metagroup.derived.pipe_deletes import PipeDeletes
 from iotdb_cluster.cluster.metagroup.entries import decode_change
 from iotdb_cluster.cluster.metagroup.renames import (
     Hold,
@@ -18,9 +19,11 @@ from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.periods import decode_message
+from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest, RenameResponse, ResultColumn
 from iotdb_cluster.types.path_pairs import PathPair
+from iotdb_cluster.types.plans import DeleteTimeseriesPlan
 
 A, B = "00000006 726f6f742e61", "00000006 726f6f742e62"
 SEVEN, NINE = "0000000000000007", "0000000000000009"
@@ -45,6 +48,16 @@ def test_an_entry(change, body):
     payload = rename_payload(change)
     assert (47, bytes.fromhex(body)) == (payload.kind, payload.body)
     assert change == decode_change(47, payload.body)
+
+
+def test_the_plan_that_deletes_the_old_series():
+    plan, data = DeleteTimeseriesPlan("root.a", watch="t", is_renamed=True), bytes.fromhex(f"66 {A} 00000001 74")
+    assert (data, plan) == (encode_plan(plan), decode_plan(data))
+
+
+def test_the_renames_of_a_pipe():
+    record, data = PipeDeletes("root.a", renames=(PAIR,)), bytes.fromhex(f"0b0001 {A} 0f0003 {PAIRS} 00")
+    assert (data, record) == (encode_record(record), decode_message(PipeDeletes, data))
 
 
 def test_an_unknown_step_is_refused():

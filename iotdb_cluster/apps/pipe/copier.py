@@ -16,6 +16,7 @@ from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.apps.pipe.comparison import Comparison, Difference, DifferenceKind
 from iotdb_cluster.apps.pipe.conflicts import Conflicts
 from iotdb_cluster.apps.pipe.listed_removals import ListedRemovals
+from iotdb_cluster.apps.pipe.old_paths import OldPaths
 from iotdb_cluster.apps.pipe.outbox import Counts, Outbox
 from iotdb_cluster.apps.pipe.pieces import Pieces, Selection, SpanPiece
 from iotdb_cluster.apps.pipe.schema_differences import series_text
@@ -68,6 +69,7 @@ class Copier:
         """True if the last compared time range was only a part of the requested one, and no point had to be sent."""
         self.fencing_token = b""
         self.counts = Counts()
+        self.old_paths = OldPaths(edge, schemas)
 
     def copy_changes(self, spans: Sequence[MarkedSpan]) -> Outcome:
         """Send the points of the changed time ranges that the centre lacks or has with other values.
@@ -114,9 +116,16 @@ class Copier:
         pieces = self._next_pieces(spans)
         outcome = Outcome.of(pieces)
         with self._outbox(outcome) as outbox:
-            if deletes and self._centre.takes_lists:
-                listed = ListedRemovals(self._edge, self._centre, deletes, link.protected_ranges, self._after_request)
-                self.counts.deleted_points += listed.send(pieces, outbox)
+            if deletes:
+                protected = link.protected_ranges
+                listed = ListedRemovals(
+                    self._edge, self._centre, self.old_paths, deletes, protected, self._after_request
+                )
+                # The old paths go first, because a rename at the centre may move their points at any moment.
+                self.counts.deleted_points += listed.send_to_old_paths(pieces, outbox)
+                self._list_losses_of_old_paths(pieces, deletes, protected, outcome)
+                if self._centre.takes_lists:
+                    self.counts.deleted_points += listed.send(pieces, outbox)
             for surplus in self._deleted_points(pieces, outcome):
                 named = surplus if deletes is None else self._named_by(deletes, surplus, outcome)
                 self._remove(named, link, outcome, outbox)
@@ -128,12 +137,11 @@ class Copier:
         The centre (target) may now have the only copy of these points. So if the edge (source) creates such a series
         again, a DELETE is replicated only within the returned ranges.
         """
-        database = self._edge.database.path
         free: list[MarkedSpan] = []
         for dropped in deletes:
             if dropped.kind is SpanKind.DROPPED_SERIES and dropped.last == GREATEST_TIME:
-                pattern = dropped.pattern
-                keys = {key for key in self._schemas.series_at_centre() if pattern.matches(_path_of(database, key))}
+                matches, paths_of = dropped.pattern.matches, self.old_paths.paths_of
+                keys = {key for key in self._schemas.series_at_centre() if any(map(matches, paths_of(key)))}
                 times = self._extent_at_centre(keys)
                 free += subtracted([dropped], [times._replace(deleted=dropped.deleted)] if times else [])
         return free
@@ -243,6 +251,25 @@ class Copier:
             self._add_losses(outcome, LossCause.DELETE_UNCLEAR, [(diff.key, part) for part in verdict.unclear])
             self._add_losses(outcome, LossCause.DELETE_OF_ONLY_COPY, [(diff.key, part) for part in verdict.only_copy])
         return named
+
+    def _list_losses_of_old_paths(
+        self,
+        pieces: Sequence[SpanPiece],
+        deletes: Sequence[MarkedSpan],
+        protected: Sequence[MarkedSpan],
+        outcome: Outcome,
+    ) -> None:
+        if not protected and all(span.is_exact for span in deletes):
+            return
+        lost: dict[LossCause, list[tuple[SeriesKey, MarkedSpan]]] = {}
+        for piece in pieces:
+            devices = tuple(sorted({device for device, _ in self.old_paths.selected_by(piece)}))
+            digests = self._series_at_centre([piece], devices)
+            extents = {digest.key: MarkedSpan(digest.first, digest.last) for digest in digests}
+            for cause, key, times in self.old_paths.losses_in(piece, deletes, protected, extents):
+                lost.setdefault(cause, []).append((key, times))
+        for cause, own in lost.items():
+            self._add_losses(outcome, cause, own)
 
     def _deleted_points(self, pieces: Sequence[SpanPiece], outcome: Outcome) -> Iterator[list[Difference]]:
         """Yield, in batches, the points that only the centre (target) has within the time ranges of deletes.

@@ -5,12 +5,13 @@ them. But the edge has listed them. So the sender removes from the centre, witho
 at which it would remove any point that it found there. The comparison that follows then finds only the exceptions.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache
 
 import numpy as np
 
 from iotdb_cluster.apps.pipe.client import PipeClient
+from iotdb_cluster.apps.pipe.old_paths import OldPaths
 from iotdb_cluster.apps.pipe.outbox import Outbox
 from iotdb_cluster.apps.pipe.pieces import SpanPiece
 from iotdb_cluster.storage.columns.point_groups import points_by_series
@@ -22,6 +23,8 @@ from iotdb_cluster.types.pipes import WHOLE_DEVICE, DigestTable, Scope, SeriesKe
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
 from iotdb_cluster.types.spans import MarkedSpan, SpanKind, union, within
+
+_NewPaths = Mapping[SeriesKey, Sequence[SeriesKey]]
 
 
 class ListedRemovals:
@@ -35,12 +38,15 @@ class ListedRemovals:
         self,
         edge: PipeClient,
         centre: PipeClient,
+        old_paths: OldPaths,
         deletes: Sequence[MarkedSpan],
         protected: Sequence[MarkedSpan],
         after_request: Callable[[], None],
     ) -> None:
         self._edge = edge
         self._centre = centre
+        self._old_paths = old_paths
+        self._deletes = deletes
         self._listed = [span for span in deletes if span.kind is SpanKind.LISTED_DELETE]
         self._dropped = [span for span in deletes if span.kind is SpanKind.DROPPED_SERIES]
         self._protected = SpanList.of(union((span.first, span.last) for span in protected))
@@ -48,21 +54,37 @@ class ListedRemovals:
 
     def send(self, pieces: Sequence[SpanPiece], outbox: Outbox) -> int:
         """Remove the listed times within some time ranges (`pieces`), and return the number of removed points."""
+        return self._send(pieces, self._listed_in, {}, outbox)
+
+    def send_to_old_paths(self, pieces: Sequence[SpanPiece], outbox: Outbox) -> int:
+        """Like `send`, for the times of all exact deletes, and for the paths that their series had before a rename."""
+        old_paths = self._old_paths
+        return self._send(pieces, lambda piece: old_paths.deleted_in(piece, self._deletes), old_paths.new_paths, outbox)
+
+    def _send(
+        self,
+        pieces: Sequence[SpanPiece],
+        deleted_in: Callable[[SpanPiece], Iterable[DeletedTimes]],
+        new_paths: _NewPaths,
+        outbox: Outbox,
+    ) -> int:
         by_pattern: dict[str, list[tuple[SpanPiece, list[DeletedTimes]]]] = {}
         for piece in pieces:
-            if listed := grouped(self._listed_in(piece)):
+            if listed := grouped(deleted_in(piece)):
                 by_pattern.setdefault(piece.span.deleted, []).append((piece, listed))
         # The pieces of one pattern do not overlap, so no point is counted twice.
-        return sum(self._send_together(own, outbox) for own in by_pattern.values())
+        return sum(self._send_together(own, new_paths, outbox) for own in by_pattern.values())
 
-    def _send_together(self, pieces: Sequence[tuple[SpanPiece, list[DeletedTimes]]], outbox: Outbox) -> int:
+    def _send_together(
+        self, pieces: Sequence[tuple[SpanPiece, list[DeletedTimes]]], new_paths: _NewPaths, outbox: Outbox
+    ) -> int:
         scopes = [Scope(piece.span.first, piece.span.last, _devices_of(listed)) for piece, listed in pieces]
         before = self._centre.digests(scopes)
         removals: list[DeletedTimes] = []
         for (piece, listed), at_centre in zip(pieces, before, strict=True):
             differing = {key for key, digest in at_centre.items() if digest != piece.digests.get(key)}
             if wanted := [each for each in listed if (each.device, WHOLE_DEVICE) in differing]:
-                removals += self._without_spared(wanted, piece.span)
+                removals += self._without_spared(wanted, piece.span, new_paths)
         if not (removals := grouped(removals)):
             return 0
         outbox.add_removals(removals)
@@ -78,20 +100,28 @@ class ListedRemovals:
                 included = tuple([name for name in names if piece.selection.includes(device, name)])
                 yield DeletedTimes(device, included, spans.within(span.first, span.last))
 
-    def _without_spared(self, listed: Sequence[DeletedTimes], times: MarkedSpan) -> Iterator[DeletedTimes]:
-        """Yield, for each listed series, the times that may be removed at the centre."""
+    def _without_spared(
+        self, listed: Sequence[DeletedTimes], times: MarkedSpan, new_paths: _NewPaths
+    ) -> Iterator[DeletedTimes]:
+        """Yield, for each listed series, the times that may be removed at the centre.
+
+        The edge may also have lost the points of a series under one of its `new_paths`.
+        """
         by_series = {(device, name): spans for device, names, spans in listed for name in names}
         written = self._written_again(by_series, times)
         # This also tells how far the points have expired by now.
         self._edge.confirm()
         without = cache(lambda spans, *spared: gaps_of(gaps_of(spans), *spared))
-        for device, names, spans in listed:
-            expired = SpanList.of([(LEAST_TIME, max(LEAST_TIME, self._edge.deleted.of(device)))])
-            for name in names:
-                path = series_path(self._edge.database.path + device, name)
-                dropped = [SpanList.of([span[:2]]) for span in self._dropped if span.pattern.matches(path)]
-                spared = self._protected, expired, written.get((device, name), SpanList()), *dropped
-                yield DeletedTimes(device, (name,), without(spans, *spared))
+        for key, spans in by_series.items():
+            lost = [part for each in (key, *new_paths.get(key, ())) for part in self._lost_at_edge(*each)]
+            spared = self._protected, written.get(key, SpanList()), *lost
+            yield DeletedTimes(key[0], (key[1],), without(spans, *spared))
+
+    def _lost_at_edge(self, device: str, name: str) -> Iterator[SpanList]:
+        """Yield the times at which points of a series have expired at the edge, or were dropped with the series."""
+        yield SpanList.of([(LEAST_TIME, max(LEAST_TIME, self._edge.deleted.of(device)))])
+        path = series_path(self._edge.database.path + device, name)
+        yield from (SpanList.of([span[:2]]) for span in self._dropped if span.pattern.matches(path))
 
     def _written_again(self, listed: Mapping[SeriesKey, SpanList], times: MarkedSpan) -> dict[SeriesKey, SpanList]:
         """Return the listed times at which the edge has points, by series."""

@@ -5,7 +5,7 @@ the two clusters know.
 """
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import asdict
 from datetime import UTC
@@ -33,9 +33,10 @@ from iotdb_cluster.cluster.metagroup.derived.pipe_steps import NO_RECORD, PipeAc
 from iotdb_cluster.errors import ChangeRunning, RequestError, TlsFailed, TypeChanged
 from iotdb_cluster.types.dates.datetimes import time_text
 from iotdb_cluster.types.helpers.sizes import KIB
+from iotdb_cluster.types.path_pairs import PathPair
 from iotdb_cluster.types.pipes import PIPE_JOB, PipeRefused, PipeSchema, Scope
 from iotdb_cluster.types.series_ranges import SeriesRanges
-from iotdb_cluster.types.spans import ALL_TIMES
+from iotdb_cluster.types.spans import ALL_TIMES, NAMED_SPANS_MAX
 from iotdb_cluster.types.status.jobs import safe_text
 
 log = structlog.get_logger()
@@ -261,8 +262,10 @@ class PipeSender:
         if not (self.once and self._has_taken):
             self._lease.advance(takes=True)
             self._has_taken = True
+        renames = self.pipe.renames
         self._schemas.refresh(self._copier.fencing_token)
         self._name_left_out()
+        self._follow_renames(renames)
         self._narrow_dropped_series()
         is_done = self._work_until(ends_at_s)
         self._note_working()
@@ -276,6 +279,14 @@ class PipeSender:
             self._timer.sleep(min(left_s, STEP_S))
             self._keep_alive()
         return True
+
+    def _follow_renames(self, renames: Sequence[PathPair]) -> None:
+        """Find the centre's old series of these renames, and make the edge forget the renames that have none left."""
+        old_paths = self._copier.old_paths
+        old_paths.refresh(renames)
+        if marks := old_paths.marks_of_finished:
+            self._lease.finished.without_surplus += marks[:NAMED_SPANS_MAX]
+            self._lease.advance()
 
     def _narrow_dropped_series(self) -> None:
         """Record at the edge in which time ranges the centre has no points of the series that were just dropped.

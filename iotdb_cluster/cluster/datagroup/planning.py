@@ -102,6 +102,7 @@ _CHECKS: dict[PlanKind, Callable[[str], object]] = {
     PlanKind.WATCH: paths.check_database,
     PlanKind.WATCHED_BLOCK: paths.check_database,
     PlanKind.DELETE_WATCHED_TIMESERIES: paths.check_pattern,
+    PlanKind.DELETE_RENAMED_TIMESERIES: paths.check_pattern,
     PlanKind.BLOCK: paths.check_database,
     PlanKind.BLOCK_LIST: paths.check_database,
 }

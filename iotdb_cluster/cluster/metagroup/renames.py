@@ -145,6 +145,11 @@ class Renames:
         if not self.is_current(revision):
             raise ChangeRunning("points or series of the rename were deleted meanwhile")
 
+    def pairs_deleted_after(self, change: RenameChange) -> tuple[PathPair, ...]:
+        """Return the pairs of the rename whose old series may be deleted after this entry, if there is one."""
+        revision = change.revision if isinstance(change, OldSeriesCopied) else None
+        return next((rename.pairs for rename in self.unfinished if rename.revision == revision), ())
+
     def after(self, change: RenameChange) -> Renames:
         match change:
             case RenameBegun():

@@ -401,7 +401,8 @@ class MetaState:
             return self._after_pipe_step(change)
         if isinstance(change, RenameChange):
             self.require(Feature.RECORDED_RENAMES)
-            return replace(self, renames=self.renames.after(change))
+            pipes = self.pipes.with_renames(self.renames.pairs_deleted_after(change))
+            return replace(self, renames=self.renames.after(change), pipes=pipes)
         match change:
             case AccountChange():
                 return replace(self, accounts=self.accounts.after(change))

@@ -163,8 +163,8 @@ class RenameStep:
         watch = self._watch()
         others = [one for one in node.cluster.ready_state().renames.unfinished if one.revision != request.revision]
         await enter_change(node, OldSeriesCopied(request.revision))
-        plans = [watch.region_plan(DeleteTimeseriesPlan(path, watch=watch.token)) for path in request.paths]
-        await watch.send_all(plans, PathNotFound)
+        plans = [DeleteTimeseriesPlan(path, watch=watch.token, is_renamed=True) for path in request.paths]
+        await watch.send_all([watch.region_plan(plan) for plan in plans], PathNotFound)
         for rename in others:
             await end_if_emptied(node, rename, [*request.paths, *(path + BELOW for path in request.paths)])
 

@@ -149,6 +149,7 @@ plans = st.one_of(
     st.builds(DeleteTimeseriesPlan, texts),
     st.builds(DeleteTimesPlan, texts, st.lists(_deleted_times, max_size=2).map(tuple), texts),
     st.builds(DeleteTimeseriesPlan, texts, st.none(), texts),
+    st.builds(DeleteTimeseriesPlan, texts, st.none(), texts.filter(bool), st.just(True)),
     st.builds(DeleteStorageGroupPlan, texts),
     st.builds(SetTtlPlan, texts, st.one_of(st.none(), st.integers(0, 2**63 - 1))),
     st.builds(ExpirePlan, texts, i64s),

@@ -23,8 +23,6 @@ class Sensor:
     is_moving: bool = False
     values: dict[int, float] = field(default_factory=dict)
     fates: dict[int, Fate] = field(default_factory=dict)
-    deleted_later: set[tuple[str, int]] = field(default_factory=set)
-    """A path and a time, if a rename had removed that path before the point was deleted. No DELETE has named it."""
 
     @property
     def present_paths(self):

@@ -205,8 +205,6 @@ class Story:
         sensor.fates |= dict.fromkeys(named, Fate.DOUBTFUL)
         if self._has_deleted(session, f"DELETE FROM {path} WHERE {condition}"):
             sensor.fates |= dict.fromkeys(seen, Fate.DELETED)
-        gone = [each for each in sensor.paths if each != path and not self._exists(each)]
-        sensor.deleted_later |= {(each, time) for each in gone for time in named}
 
     def _has_deleted(self, session, statement):
         try:
@@ -314,17 +312,7 @@ class Story:
 
     def _check_centre(self):
         """The centre keeps the old paths until the same renames are run there."""
-        unnamed = {key for sensor in self.model.sensors for key in sensor.deleted_later}
-        losses = self.edge.losses()
-        kept = {
-            (path, time)
-            for path, time in _content(self.centre, CENTRE_DATABASE, DATABASE)
-            if (path, time) in unnamed or any(loss.first <= time <= loss.last for loss in losses)
-        }
-        for sensor in self.model.sensors:
-            for path, time in kept:
-                if path in sensor.paths and sensor.fates[time] is Fate.DELETED:
-                    sensor.fates[time] = Fate.DOUBTFUL
+        assert [] == self.edge.losses()
         self.model.check("the centre", _content(self.centre, CENTRE_DATABASE, DATABASE))
         for paths in self.renames:
             status, output = run_rename(self.centre, *(path.replace(DATABASE, CENTRE_DATABASE) for path in paths))

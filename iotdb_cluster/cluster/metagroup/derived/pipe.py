@@ -21,6 +21,8 @@ from iotdb_cluster.protocol.payloads.pipes import encode_database, read_database
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i64, text
 from iotdb_cluster.protocol.payloads.records import encode_record, read_record
 from iotdb_cluster.types.backlog import Backlog
+from iotdb_cluster.types.path_pairs import PathPair
+from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.pipes import INTERVAL_RANGE_MS, Database
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.series_ranges import ALL_SERIES, SeriesRanges
@@ -157,6 +159,8 @@ class Pipe(NamedTuple):
 
     It is None until the first DELETE or dropped series after the cluster has reached format 9.
     """
+    renames: tuple[PathPair, ...] = ()
+    """The renames within the database whose old series the centre may still have, oldest first."""
 
     @property
     def name(self) -> str:
@@ -205,10 +209,21 @@ class Pipe(NamedTuple):
         The time ranges of DELETEs that were pending before format 9 may have been joined into wider ones, so they do
         not count as exact.
         """
-        if not spans:
+        return self._replace(deletes=joined([*self._known_deletes, *spans])) if spans else self
+
+    def with_renames(self, pairs: Sequence[PathPair]) -> Pipe:
+        """Return the pipe with those pairs of one rename added to its `renames` that stay within its database."""
+        database = self.options.database
+        own = tuple([pair for pair in pairs if is_prefix(database, pair.old) and is_prefix(database, pair.new)])
+        if not own or own == self.renames[-len(own) :]:
             return self
-        earlier = [span for span in (*self.pending, *self.link.unconfirmed) if span.deleted]
-        return self._replace(deletes=joined([*(earlier if self.deletes is None else self.deletes), *spans]))
+        return self._replace(deletes=joined(self._known_deletes), renames=(*self.renames, *own))
+
+    @property
+    def _known_deletes(self) -> Sequence[MarkedSpan]:
+        if self.deletes is None:
+            return [span for span in (*self.pending, *self.link.unconfirmed) if span.deleted]
+        return self.deletes
 
     def without_finished_deletes(self) -> Pipe:
         if not self.deletes:
@@ -218,10 +233,10 @@ class Pipe(NamedTuple):
     def deletes_record(self) -> PipeDeletes | None:
         if self.deletes is None:
             return None
-        return PipeDeletes(self.name, tuple(SpanRecord(*span) for span in self.deletes))
+        return PipeDeletes(self.name, tuple(SpanRecord(*span) for span in self.deletes), self.renames)
 
     def with_deletes_record(self, record: PipeDeletes) -> Pipe:
-        return self._replace(deletes=tuple(each.span for each in record.spans))
+        return self._replace(deletes=tuple(each.span for each in record.spans), renames=record.renames)
 
     def first_pending_after(self, time: int) -> int:
         """The earliest time after `time` that the pipe has yet to compare."""

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Annotated, NamedTuple
 
 from iotdb_cluster.protocol.payloads.backlogs import SpanRecord
+from iotdb_cluster.types.path_pairs import PathPair
 from iotdb_cluster.types.spans import MarkedSpan, SpanKind, subtracted, within, without_overlaps
 
 
@@ -51,9 +52,15 @@ def still_needed(deletes: Iterable[MarkedSpan], unfinished: Iterable[MarkedSpan]
     return tuple(span for span in deletes if span.kind is SpanKind.DROPPED_SERIES or within(looked_at, span))
 
 
+def mark_of_finished(pair: PathPair) -> MarkedSpan:
+    """Return the span by which a sender says that the centre has no series left that this rename concerns."""
+    return MarkedSpan.of(SpanKind.EXACT_DELETE, pair.old)
+
+
 @dataclass(frozen=True)
 class PipeDeletes:
     """The pending deletes of one pipe, as stored in a snapshot (section `named deletes`) and sent in a `PipeAnswer`."""
 
     name: Annotated[str, 1]
     spans: Annotated[tuple[SpanRecord, ...], 2] = ()
+    renames: Annotated[tuple[PathPair, ...], 3] = ()

@@ -74,7 +74,7 @@ class PipeAdvanced(NamedTuple):
     without_surplus: tuple[MarkedSpan, ...] = ()
     """The time ranges in which the centre has no point that the edge lacks.
 
-    A range that has a series pattern says this only about the dropped series that match the pattern.
+    A range that has a series pattern says this only about the dropped or renamed series that match the pattern.
     """
     losses: tuple[Loss, ...] = ()
     left_out: str = ""

@@ -10,7 +10,7 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import Expir
 from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import IncompleteRecord
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause, joined_losses, read_losses
 from iotdb_cluster.cluster.metagroup.derived.pipe import LEASE_MS, IncomingPipe, Pipe
-from iotdb_cluster.cluster.metagroup.derived.pipe_deletes import PipeDeletes
+from iotdb_cluster.cluster.metagroup.derived.pipe_deletes import PipeDeletes, mark_of_finished
 from iotdb_cluster.cluster.metagroup.derived.pipe_notes import PipeNotes
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import (
     NO_RECORD,
@@ -28,6 +28,7 @@ from iotdb_cluster.cluster.metagroup.derived.pipe_steps import (
 from iotdb_cluster.errors import ChangeRunning, MalformedInput
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, text
 from iotdb_cluster.protocol.payloads.records import encode_record, read_records
+from iotdb_cluster.types.path_pairs import PathPair
 from iotdb_cluster.types.pipes import PipeRefused
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan, SpanKind, joined, subtracted, within
@@ -208,6 +209,10 @@ class Pipes:
         spans = [MarkedSpan.of(SpanKind.DROPPED_SERIES, one.pattern, one.first, one.last) for one in record.ranges]
         return self._with([pipe.with_deletes(spans) for pipe in self.readers_of(record.database)])
 
+    def with_renames(self, pairs: Sequence[PathPair]) -> Pipes:
+        """Return the state in which the pipes carry a DELETE of these new series over to the centre's old ones."""
+        return self._with([pipe.with_renames(pairs) for pipe in self.outgoing]) if pairs else self
+
     def after_expiry(self, step: ExpiryAllowed, allowed_before: PathTimes) -> Pipes:
         """Return the state with loss records for the expired points that `step` lets go before a pipe has sent them.
 
@@ -334,6 +339,8 @@ def _advanced(pipe: Pipe, step: PipeAdvanced) -> Pipe:
     if pipe.deletes:
         freed = [span for span in step.without_surplus if span.kind is SpanKind.DROPPED_SERIES]
         pipe = pipe._replace(deletes=joined(subtracted(pipe.deletes, freed)))
+    if pipe.renames and (marks := set(step.without_surplus)):
+        pipe = pipe._replace(renames=tuple([pair for pair in pipe.renames if mark_of_finished(pair) not in marks]))
     # A sender of release 0.5.0 changes only the sentence, which outdates the list.
     notes = pipe.notes if step.left_out == pipe.left_out else pipe.notes._replace(left_out=None)
     pipe = pipe._replace(losses=tuple(loss for loss in pipe.losses if loss not in step.withdrawn))

@@ -1,6 +1,7 @@
 """Known mistakes that let a rename undo a DELETE, or spoil a backup. The stories of `tests/sim/overlaps` find each."""
 
 from iotdb_cluster.apps.backup.sources import RunningCluster
+from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
 from iotdb_cluster.cluster.metagroup.renames import Renames
 from iotdb_cluster.server.requests import owed_deletes
 from iotdb_cluster.server.requests.continuous.update import WindowUpdate
@@ -18,5 +19,6 @@ BUGS = [
     Bug("point_that_was_read_before_a_delete_is_copied", Renames, "check_current", lambda *_: None, 100),
     Bug("rename_does_not_wait_for_a_query", owed_deletes, "_query_owes", lambda *_: False, 60),
     Bug("rename_does_not_wait_for_a_pipe", owed_deletes, "_pipe_owes", lambda *_: False, 60),
+    Bug("delete_misses_the_old_path_at_the_centre", Pipes, "with_renames", lambda pipes, _: pipes, 60),
     Bug("copied_result_outlasts_a_delete", WindowUpdate, "_remove_copies", _nothing, 100),
 ]
