@@ -1,8 +1,10 @@
-"""Encodes Arrow batches as PostgreSQL's rows, in text or binary format. It works a column at a time."""
+"""Encodes Arrow batches as PostgreSQL's rows, in text or binary format. It works on whole columns."""
 
 import struct
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from decimal import Decimal
+from itertools import chain
 from typing import Any
 
 import numpy as np
@@ -29,6 +31,7 @@ COLUMNS_MAX_COUNT = 32_767
 _ROW_HEAD_BYTES = 6
 """The size of a row's header: the length of the message, and the number of its columns."""
 _CELL_HEAD_BYTES = 4
+_ROW_HEAD = np.dtype([("kind", "S1"), ("size", ">i4"), ("column_count", ">u2")])
 _ARRAY_SYNTAX = frozenset(b'{},"\\ \t\n\r\v\f')
 
 
@@ -48,19 +51,40 @@ def row_description(schema: pa.Schema, are_binary: Sequence[bool]) -> bytes:
 def data_rows(
     batch: pa.RecordBatch, are_binary: Sequence[bool], time_zone: str, kind: FromServer = FromServer.DATA_ROW
 ) -> bytes:
-    """Encode a batch as one complete message per row."""
-    sizes = np.full(len(batch), _ROW_HEAD_BYTES + _CELL_HEAD_BYTES * batch.num_columns, np.int64)
+    """Encode a batch as one complete message per row.
+
+    A call of Arrow costs as much as hundreds of values. So all columns of one type are encoded together, and a single
+    `take` puts the headers, the lengths and the cells in the order of the messages.
+    """
+    row_count, column_count = batch.shape
+    columns = batch.columns
+    positions_by_format: dict[tuple[pa.DataType, bool], list[int]] = defaultdict(list)
+    for position, (column, is_binary) in enumerate(zip(columns, are_binary, strict=True)):
+        positions_by_format[column.type, is_binary].append(position)
     parts = []
-    for column, is_binary in zip(batch.columns, are_binary, strict=True):
-        cells = _binary_cells(column) if is_binary else text_cells(column, time_zone)
-        lengths = pc.binary_length(cells)
-        if cells.null_count:
-            lengths = lengths.fill_null(NULL_LENGTH)
-            cells = cells.fill_null(b"")
-        numbers = lengths.to_numpy()
-        sizes += np.maximum(numbers, 0)
-        parts += [_big_endian(numbers), cells]
-    return row_messages(kind, sizes, [struct.pack("!H", batch.num_columns), *parts])
+    for (_, is_binary), positions in positions_by_format.items():
+        values = pa.concat_arrays([columns[position] for position in positions])
+        parts.append(_binary_cells(values) if is_binary else text_cells(values, time_zone))
+    cells = pa.concat_arrays(parts)
+
+    lengths = pc.binary_length(cells)
+    numbers = (lengths.fill_null(NULL_LENGTH) if cells.null_count else lengths).to_numpy()
+    cell_bytes = np.maximum(numbers, 0).reshape(column_count, row_count).sum(axis=0)
+    sizes = cell_bytes + (_ROW_HEAD_BYTES + _CELL_HEAD_BYTES * column_count)
+    heads = np.empty(row_count, _ROW_HEAD)
+    heads["kind"] = kind.value
+    heads["size"] = sizes
+    heads["column_count"] = column_count
+    pieces = pa.concat_arrays([cells, _big_endian(numbers), _as_cells(heads)])
+
+    # The position of each piece of the first message. In each later message, all positions are greater by one.
+    first_pieces = np.empty(1 + 2 * column_count, np.int32)
+    first_pieces[0] = 2 * len(cells)
+    for rank, position in enumerate(chain.from_iterable(positions_by_format.values())):
+        first_pieces[1 + 2 * position] = len(cells) + rank * row_count
+        first_pieces[2 + 2 * position] = rank * row_count
+    order = (np.arange(row_count, dtype=np.int32)[:, None] + first_pieces).ravel()
+    return _joined(pieces.take(pa.Array.from_buffers(pa.int32(), len(order), [None, pa.py_buffer(order)])), sizes)
 
 
 def row_messages(kind: FromServer, sizes: np.ndarray, parts: Sequence[pa.Array | bytes]) -> bytes:
@@ -69,8 +93,13 @@ def row_messages(kind: FromServer, sizes: np.ndarray, parts: Sequence[pa.Array |
     The body of a message consists of the row's element of each array in `parts`, while an item of plain bytes is the
     same for all rows. `sizes` has the length field of each message, which counts its own four bytes too."""
     rows = pc.binary_join_element_wise(kind.value, _big_endian(sizes.astype(np.int32)), *parts, b"")
+    return _joined(rows, sizes)
+
+
+def _joined(pieces: pa.Array, sizes: np.ndarray) -> bytes:
+    """Return the bytes of a newly computed array that holds whole messages, given their length fields."""
     # The values of a new array lie one after the other in its last buffer. Each row has one byte for its kind.
-    joined: bytes = rows.buffers()[-1][: int(sizes.sum()) + len(sizes)].to_pybytes()
+    joined: bytes = pieces.buffers()[-1][: int(sizes.sum()) + len(sizes)].to_pybytes()
     return joined
 
 
@@ -129,9 +158,13 @@ def _each(column: pa.Array, encode: Callable[[Any], bytes]) -> pa.Array:
 
 
 def _big_endian(numbers: np.ndarray) -> pa.Array:
-    swapped = numbers.astype(numbers.dtype.newbyteorder(">"))
-    offsets = np.arange(0, swapped.nbytes + 1, swapped.itemsize, dtype=np.int32)
-    return pa.Array.from_buffers(pa.binary(), len(swapped), [None, pa.py_buffer(offsets), pa.py_buffer(swapped)])
+    return _as_cells(numbers.astype(numbers.dtype.newbyteorder(">")))
+
+
+def _as_cells(items: np.ndarray) -> pa.Array:
+    """Return a binary array with the bytes of each item."""
+    offsets = np.arange(0, items.nbytes + 1, items.itemsize, dtype=np.int32)
+    return pa.Array.from_buffers(pa.binary(), len(items), [None, pa.py_buffer(offsets), pa.py_buffer(items)])
 
 
 def _number_cells(column: pa.Array) -> pa.Array:
@@ -153,7 +186,7 @@ def _since_2000(numbers: pa.Array, offset: int) -> pa.Array:
 
 def _float_texts(column: pa.Array) -> pa.Array:
     texts = column.cast(pa.string())
-    if pc.all(pc.is_finite(column), min_count=0).as_py():
+    if not pc.is_finite(column).false_count:
         return texts
     return pc.if_else(pc.is_nan(column), "NaN", pc.replace_substring(texts, "inf", "Infinity"))
 
