@@ -13,7 +13,7 @@ from sqlglot import exp
 from iotdb_cluster.apps.standard_sql.engine.interruption import Interruption
 from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings
 from iotdb_cluster.apps.standard_sql.engine.pushdown.normal_form import normalize
-from iotdb_cluster.apps.standard_sql.engine.pushdown.planner import plan_scans
+from iotdb_cluster.apps.standard_sql.engine.pushdown.planner import OnlyScan, plan_scans
 from iotdb_cluster.apps.standard_sql.engine.pushdown.subqueries import replace_subqueries
 from iotdb_cluster.apps.standard_sql.engine.relations import named_tables
 from iotdb_cluster.apps.standard_sql.engine.scans.rows import RowScan
@@ -53,6 +53,8 @@ class QueryBinder:
         self._bindings = Bindings(self._find)
         self._early_rows: list[pa.Table] = []
         self._early_run_count = 0
+        self.only_scan: OnlyScan | None = None
+        """After `bind_with_pushdown`, the scan of a query that reads one table, and of which no part ran in advance."""
 
     def bind_plain(self, tree: exp.Expr) -> pa.Schema:
         """Connect a query's tables to full scans, and return the schema of the query's result.
@@ -63,7 +65,9 @@ class QueryBinder:
     def bind_with_pushdown(self, tree: exp.Expr) -> pa.Schema:
         normalize(tree, self._bindings, self._statement)
         replace_subqueries(tree, self._bindings, self)
-        return self._bind(self._statement, tree, plan_scans(tree, self._bindings, self._statement, self))
+        pushdown = plan_scans(tree, self._bindings, self._statement, self)
+        self.only_scan = None if self._early_run_count else pushdown.only
+        return self._bind(self._statement, tree, pushdown.scans)
 
     def run(self, query: exp.Expr, most: int, *, keeps_types: bool) -> pa.Table | None:
         """Run a part of the query in advance, and return its rows.
@@ -78,7 +82,7 @@ class QueryBinder:
         with closing(self._new_statement()) as statement, self._interruption.stoppable(statement.interrupt):
             try:
                 normalize(query, self._bindings, statement)
-                self._bind(statement, query, plan_scans(query, self._bindings, statement, self))
+                self._bind(statement, query, plan_scans(query, self._bindings, statement, self).scans)
             except PgError, duckdb.DataError, duckdb.ProgrammingError:
                 self._interruption.check()
                 return None

@@ -153,12 +153,17 @@ class Duck:
         self.memory = DuckMemory(self._connection.cursor(), limits.memory_mb)
         self._limits = limits
         self._has_actions = False
+        self._time_zone: str | None = None
 
-    def cursor(self, time_zone: str) -> duckdb.DuckDBPyConnection:
+    def use_time_zone(self, time_zone: str) -> None:
+        """Set the time zone of the queries that start from now on, in any cursor. Running queries keep theirs."""
+        if time_zone != self._time_zone:
+            self._connection.execute(f"SET GLOBAL TimeZone = {duckdb.ConstantExpression(duckdb_zone(time_zone))}")
+            self._time_zone = time_zone
+
+    def cursor(self) -> duckdb.DuckDBPyConnection:
         """Return a new cursor for one statement. Sources that are registered in the cursor disappear when it closes."""
-        cursor = self._connection.cursor()
-        cursor.execute(f"SET TimeZone = {duckdb.ConstantExpression(duckdb_zone(time_zone))}")
-        return cursor
+        return self._connection.cursor()
 
     def define_action(self, name: str, action: Callable[[int], bool]) -> None:
         self._has_actions = True

@@ -1,8 +1,7 @@
 """The query engine of one connection, which describes and executes parsed queries."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
-from datetime import UTC, datetime
 from functools import partial
 from typing import NamedTuple, Protocol, Self
 
@@ -11,15 +10,16 @@ import pyarrow as pa
 from sqlglot import exp
 from sqlglot.errors import SqlglotError
 
+from iotdb_cluster.apps.standard_sql.engine.arguments import Arguments
 from iotdb_cluster.apps.standard_sql.engine.binder import QueryBinder
 from iotdb_cluster.apps.standard_sql.engine.device_paths import respell_device_paths
 from iotdb_cluster.apps.standard_sql.engine.duck import Limits, error_of
 from iotdb_cluster.apps.standard_sql.engine.interruption import Interruption
 from iotdb_cluster.apps.standard_sql.engine.listings import ListingCache
-from iotdb_cluster.apps.standard_sql.engine.meanings.times import with_fixed_now
 from iotdb_cluster.apps.standard_sql.engine.names import Written
-from iotdb_cluster.apps.standard_sql.engine.parameters import Parameter, parameter_types, stand_ins, with_values
+from iotdb_cluster.apps.standard_sql.engine.parameters import Parameter, parameter_types, stand_ins
 from iotdb_cluster.apps.standard_sql.engine.parsing import Query, nested_too_deeply
+from iotdb_cluster.apps.standard_sql.engine.plans import Plan
 from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.apps.standard_sql.engine.resolution.resolver import resolve_names
 from iotdb_cluster.apps.standard_sql.engine.resolution.scopes import written_name
@@ -28,6 +28,7 @@ from iotdb_cluster.apps.standard_sql.engine.schemas import Schemas, UserTable
 from iotdb_cluster.apps.standard_sql.engine.series_table import SeriesTable
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import Table
+from iotdb_cluster.apps.standard_sql.engine.templates import nodes_in
 from iotdb_cluster.apps.standard_sql.engine.workspaces import Workspaces
 from iotdb_cluster.apps.standard_sql.engine.zones import zone_named
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState, pg_error_of
@@ -58,6 +59,8 @@ class _Prepared(NamedTuple):
     """Whether all names in the query were resolved.
 
     If a name is left for DuckDB to resolve, the pushdown cannot tell which columns are needed."""
+    is_extended: bool
+    """Whether the extension has changed the query, which may then depend on the session or on the catalog."""
 
 
 class Rows:
@@ -138,8 +141,9 @@ class Engine:
         self._time_zone = "UTC"
         self._interruption = Interruption()
         self._reader = NodeReader(session, self._interruption)
-        self._list_tables = partial((listings or ListingCache()).tables, user)
-        self._schemas = Schemas(self._reader, self._list_tables)
+        listings = listings or ListingCache()
+        self._list_tables = partial(listings.tables, user)
+        self._schemas = Schemas(self._reader, self._list_tables, partial(listings.cached_tables, user))
         self._resolved: dict[tuple[Written | None, Written], UserTable | pa.Table] = {}
         self._user = user
         self._workspaces = workspaces or Workspaces(limits or Limits(), idle_max_count=0)
@@ -159,7 +163,7 @@ class Engine:
         if zone == self._time_zone:
             return
         try:
-            self._duck.cursor(zone).close()
+            self._duck.use_time_zone(zone)
         except duckdb.Error:
             raise PgError(SqlState.INVALID_PARAMETER_VALUE, f'the time zone "{name}" is not supported') from None
         self._time_zone = zone
@@ -181,7 +185,7 @@ class Engine:
         """Return the types of a query's parameters and the columns of its result, without reading any data."""
         with closing(self._new_statement()) as statement, self._call(statement):
             types = self._parameter_types(statement, query, declared)
-            tree = self._prepared(statement, query, stand_ins(query.tree, types)).tree
+            tree = self._prepared(statement, query, Arguments(query.literals, stand_ins(query.tree, types))).tree
             schema = self._new_binder(statement).bind_plain(tree)
             return Description(types, _EXPLAIN_SCHEMA if query.is_explain else schema)
 
@@ -191,10 +195,9 @@ class Engine:
             resources.enter_context(self._counted_result())
             statement = resources.enter_context(closing(self._new_statement()))
             with self._call(statement):
-                if any(each.is_untyped for each in parameters):
-                    types = self._parameter_types(statement, query, [each.known_type for each in parameters])
-                    parameters = [Parameter(each.value, kind) for each, kind in zip(parameters, types, strict=False)]
-                schema = self._bind_to_run(statement, query, parameters)
+                schema = self._bind_by_plan(statement, query, parameters)
+                if schema is None:
+                    schema = self._bind_to_run(statement, query, parameters)
                 if query.is_explain:
                     schema = _EXPLAIN_SCHEMA
                     batches = iter([pa.record_batch([[scan.describe() for scan in statement.scans]], schema=schema)])
@@ -237,18 +240,23 @@ class Engine:
     def _new_statement(self) -> Statement:
         return Statement(self._duck, self._time_zone, self._workspace.shapes, self._reader, self._list_tables)
 
-    def _prepared(self, statement: Statement, query: Query, parameters: Sequence[Parameter]) -> _Prepared:
-        """Return a copy of the query in which names are resolved, and constants replace the parameters, the current
-        time and the session functions."""
-        tree = with_values(query.tree, parameters)
+    def _prepared(self, statement: Statement, query: Query, arguments: Arguments) -> _Prepared:
+        """Return a copy of the query in which names are resolved, and constants replace the arguments and the session
+        functions."""
+        tree = query.tree.copy()
+        arguments.fill_literals(tree)
+        arguments.fill_parameters(tree)
+        is_extended = False
         if self.extension is not None:
+            nodes = nodes_in(tree)
             tree = self.extension.rewrite(tree)
-        tree = with_fixed_now(tree, datetime.now(UTC))
+            is_extended = list(map(id, nodes)) != list(map(id, nodes_in(tree)))
+        arguments.fill_now(tree)
         is_resolved = resolve_names(tree, self._resolve_known)
         if is_resolved:
             respell_device_paths(tree, self._resolve)
         drop_needless_widening(tree, partial(statement.types_in, schemas=self._columns_of))
-        return _Prepared(tree, is_resolved)
+        return _Prepared(tree, is_resolved, is_extended)
 
     def _new_binder(self, statement: Statement) -> QueryBinder:
         return QueryBinder(statement, self._source_of, self._new_statement, self._interruption)
@@ -257,18 +265,47 @@ class Engine:
         found = self._resolve(node)
         return found.rows if isinstance(found, SeriesTable) else found
 
+    def _context_of(self, query: Query, parameters: Sequence[Parameter]) -> Hashable:
+        """Return the key under which the plans of a query are kept, or None if it has none."""
+        if query.form is None or query.is_explain or not self.pushdown:
+            return None
+        types = [(each.known_type, each.is_untyped) for each in parameters]
+        return query.form, self._time_zone, tuple(self.search_path), self.has_chosen_path, *types
+
+    def _bind_by_plan(self, statement: Statement, query: Query, parameters: Sequence[Parameter]) -> pa.Schema | None:
+        """Bind a query as an earlier one of its form was bound. Returns None if no plan of that form is valid."""
+        arguments = Arguments(query.literals, parameters)
+        plan = self._workspace.plans.find(self._context_of(query, parameters), arguments)
+        if plan is None:
+            return None
+        table = self._schemas.unconfirmed_table(plan.name_sources, plan.schema_name, plan.table_name)
+        arguments.give_types(plan.parameter_types)
+        scan = None if table is None else plan.scan_for(arguments, table, statement)
+        return None if scan is None else statement.bind_again(plan.shape, scan)
+
     def _bind_to_run(self, statement: Statement, query: Query, parameters: Sequence[Parameter]) -> pa.Schema:
-        tree, is_resolved = self._prepared(statement, query, parameters)
-        reads_nodes = any(isinstance(found, Table) for found in self._resolved.values())
-        if not (self.pushdown and is_resolved and reads_nodes):
-            return self._new_binder(statement).bind_plain(tree)
+        arguments = Arguments(query.literals, parameters)
+        types: tuple[pa.DataType, ...] = ()
+        if any(each.is_untyped for each in parameters):
+            types = self._parameter_types(statement, query, [each.known_type for each in parameters])
+            arguments.give_types(types)
+        tree, is_resolved, is_extended = self._prepared(statement, query, arguments)
+        binder = self._new_binder(statement)
+        are_of_nodes = [isinstance(found, Table) for found in self._resolved.values()]
+        if not (self.pushdown and is_resolved and any(are_of_nodes)):
+            return binder.bind_plain(tree)
         try:
-            return self._new_binder(statement).bind_with_pushdown(tree)
+            schema = binder.bind_with_pushdown(tree)
         except duckdb.BinderException:
             # The message would show the names and forms that the pushdown has made, and not those of the user.
             with closing(self._new_statement()) as plain:
-                self._new_binder(plain).bind_plain(self._prepared(plain, query, parameters).tree)
+                self._new_binder(plain).bind_plain(self._prepared(plain, query, arguments).tree)
             raise
+        context = self._context_of(query, parameters)
+        if context is not None and binder.only_scan is not None and all(are_of_nodes) and not is_extended:
+            plan = Plan(binder.only_scan, arguments.slots, statement.shape, self._schemas.name_sources(), types)
+            self._workspace.plans.keep(context, arguments, plan)
+        return schema
 
     def _resolve(self, node: exp.Table) -> UserTable | pa.Table:
         key = written_name(node.args["db"]) if node.db else None, written_name(node.this)
@@ -286,6 +323,7 @@ class Engine:
     ) -> tuple[pa.DataType, ...]:
         types_in = partial(statement.types_in, schemas=self._columns_of)
         tree = query.tree.copy()
+        Arguments(query.literals, ()).fill_literals(tree)
         resolve_names(tree, self._resolve_known)
         return parameter_types(tree, query.parameter_count, declared, types_in)
 

@@ -54,6 +54,11 @@ class ListingCache:
             version = reader.schema_version(database)
             return self._known(key, version) or self._list(key, version, reader)
 
+    def cached_tables(self, user: str, schema: str, database: str) -> Tables | None:
+        """Return the tables that were listed last, without asking the node whether they are still current."""
+        listing = self._listings.get(_Key(user, schema, database))
+        return None if listing is None else listing.tables
+
     def _known(self, key: _Key, version: int) -> Tables | None:
         known = self._listings.get(key)
         return known.tables if known is not None and known.version == version else None

@@ -52,20 +52,22 @@ class Parameter(NamedTuple):
         return self.type is None and isinstance(self.value, str | None)
 
 
-def with_values(tree: exp.Expr, parameters: Sequence[Parameter]) -> exp.Expr:
-    """Return a copy of the tree with constants in place of the parameters, whose values the pushdown can then use."""
-    tree = tree.copy()
+def parameters_in(tree: exp.Expr, value_count: int) -> list[tuple[exp.Expr, int]]:
+    """Return the parameters of a tree, each with the position of its value. Raises `PgError` if one has no value."""
+    found: list[tuple[exp.Expr, int]] = []
     for node in find_all(tree, exp.Parameter, exp.Placeholder):
-        number = int(node.name)
-        if number > len(parameters):
-            raise PgError(SqlState.UNDEFINED_PARAMETER, f"there is no parameter ${number}")
-        parameter, parent = parameters[number - 1], node.parent
-        assert parent is not None and node.arg_key is not None
-        constant = _constant(parameter, is_compared=isinstance(parent, (*COMPARISONS, exp.Between, exp.In)))
-        if parameter.is_untyped:
-            constant.meta[PARAMETER] = number
-        put(parent, node.arg_key, node.index, constant)
-    return tree
+        if int(node.name) > value_count:
+            raise PgError(SqlState.UNDEFINED_PARAMETER, f"there is no parameter ${int(node.name)}")
+        found.append((node, int(node.name) - 1))
+    return found
+
+
+def constant_for(parameter: Parameter, position: int, parent: exp.Expr | None) -> exp.Expr:
+    """Return the constant that stands for a parameter below the node `parent`."""
+    constant = _constant(parameter, is_compared=isinstance(parent, (*COMPARISONS, exp.Between, exp.In)))
+    if parameter.is_untyped:
+        constant.meta[PARAMETER] = position + 1
+    return constant
 
 
 def stand_ins(tree: exp.Expr, types: Sequence[pa.DataType | None]) -> list[Parameter]:
@@ -88,7 +90,7 @@ def stand_ins(tree: exp.Expr, types: Sequence[pa.DataType | None]) -> list[Param
 def parameter_types(
     tree: exp.Expr, count: int, declared: Sequence[pa.DataType | None], types_in: Callable[[exp.Expr], Types]
 ) -> tuple[pa.DataType, ...]:
-    """Return the type of each parameter.
+    """Return the type of each parameter. The tree is changed in place.
 
     An undeclared parameter gets the type that its first use in the query implies, or else text.
     """
@@ -96,7 +98,9 @@ def parameter_types(
     found = {}
     if None in known:
         values = stand_ins(tree, known)
-        tree = with_values(tree, values)
+        for node, position in parameters_in(tree, len(values)):
+            assert node.parent is not None and node.arg_key is not None
+            put(node.parent, node.arg_key, node.index, constant_for(values[position], position, node.parent))
         types = types_in(tree)
         with_postgres_meanings(tree, types)
         found = {number: type_names.arrow_type_of(name) for number, name in types.of_parameters.items()}

@@ -11,7 +11,7 @@ from sqlglot import exp
 from sqlglot.tokens import Token, TokenType  # type: ignore[attr-defined]
 
 from iotdb_cluster.apps.standard_sql.engine.column_names import name_columns
-from iotdb_cluster.apps.standard_sql.engine.instants import with_instants, without_instants
+from iotdb_cluster.apps.standard_sql.engine.literals import has_plain_placeholders, without_literals
 from iotdb_cluster.apps.standard_sql.engine.ranges import replace_range_tests
 from iotdb_cluster.apps.standard_sql.engine.templates import UNPARSED, find_all, function_name, without_parentheses
 from iotdb_cluster.apps.standard_sql.engine.zone_warnings import zones_in
@@ -56,10 +56,14 @@ class Query:
     """A parsed query. Connections share it, so its `tree` must not be changed."""
 
     tree: exp.Expr
+    """The tree of the query's form. It has a placeholder for each of the `literals`."""
     parameter_count: int
     is_explain: bool = False
     zones: frozenset[str] = frozenset()
     """The time zones that the query names."""
+    form: str | None = None
+    """The text from which the tree was parsed, or None if it is too long to be cached."""
+    literals: tuple[str, ...] = ()
 
 
 def check_arrays(values: Iterable[object], most_bytes: float) -> None:
@@ -88,19 +92,24 @@ def parse(text: str, most_bytes: float = inf) -> Query:
     """
     if len(text) > _CACHED_CHARACTERS:
         return _parse(text, most_bytes)
-    return _cached_for_all_instants(text) or _cached(text)
+    form, literals = without_literals(text)
+    query = _parsed_form(form, len(literals)) if literals else None
+    return _parsed_text(text) if query is None else replace(query, literals=literals)
 
 
-def _cached_for_all_instants(text: str) -> Query | None:
-    form, instants = without_instants(text)
-    if not instants:
-        return None
+@lru_cache(256)
+def _parsed_form(form: str, placeholder_count: int) -> Query | None:
+    """Parse a text with placeholders. Returns None if the query must be parsed with its literals."""
     try:
-        query = _cached(form)
+        query = _parse(form)
     except PgError:
         return None  # The message must quote the user's own text.
-    tree = with_instants(query.tree, instants)
-    return None if tree is None else replace(query, tree=tree)
+    return replace(query, form=form) if has_plain_placeholders(query.tree, placeholder_count) else None
+
+
+@lru_cache(256)
+def _parsed_text(text: str) -> Query:
+    return replace(_parse(text), form=text)
 
 
 def nested_too_deeply() -> PgError:
@@ -120,9 +129,6 @@ def _parse(text: str, most_bytes: float = inf) -> Query:
         raise PgError(SqlState.SYNTAX_ERROR, "syntax error: a quote or a comment is not closed") from None
     except RecursionError:
         raise nested_too_deeply() from None
-
-
-_cached = lru_cache(256)(_parse)
 
 
 def _query_of(text: str, most_bytes: float) -> Query:

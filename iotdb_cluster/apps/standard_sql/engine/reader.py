@@ -27,7 +27,7 @@ class NodeReader:
         self.interruption = interruption
         self._lock = threading.Lock()
         self.version_of_last_page: int | None = None
-        """The schema version that the node sent with the final page of the latest scan, or None if it sent none."""
+        """The schema version of the database of the latest page, if it is known from after that page was read."""
 
     @property
     def precision(self) -> Precision:
@@ -47,6 +47,12 @@ class NodeReader:
         change."""
         with self._request():
             return self._session.own_schema_version(f"{database}.**")
+
+    def version_after_page(self, database: str) -> int:
+        """Return the `schema_version` of the database whose page was read last. Usually that page has told it."""
+        if self.version_of_last_page is None:
+            self.version_of_last_page = self.schema_version(database)
+        return self.version_of_last_page
 
     def devices(self, database: str) -> DeviceList:
         with self._request():

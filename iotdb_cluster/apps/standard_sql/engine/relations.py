@@ -5,6 +5,7 @@ registered source, and only a few functions may stand in FROM.
 """
 
 import json
+import re
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -20,6 +21,7 @@ _TABLE_FUNCTIONS = frozenset({"generate_series", "unnest"})
 _REFUSED_FUNCTIONS = frozenset({"json_serialize_plan", "write_log", "getenv", "current_query"})
 """The forbidden scalar functions. They bind a string as a statement, or reach outside the query."""
 
+_DIGITS = re.compile(r"(?<=[ (])[0-9]+(\.[0-9]+)?\b")
 
 _SERIALIZE = "SELECT json_serialize_sql(?, skip_null := true, skip_empty := true)"
 
@@ -146,6 +148,15 @@ def check_statement(cursor: duckdb.DuckDBPyConnection, sql: str, sources: Collec
             raise PgError(SqlState.INSUFFICIENT_PRIVILEGE, f"the function {node['function_name']} is not allowed")
         if kind == "SHOW_REF":
             raise PgError(SqlState.SYNTAX_ERROR, "syntax error: only a query can stand in FROM")
+
+
+def without_numbers(sql: str) -> str:
+    """Return a text that two statements have in common only if `check_statement` accepts both or neither.
+
+    Other digits cannot change where a word or a quote ends. They could change a name, but only digits after a space or
+    a parenthesis are replaced, and no source or listed function has these in its name. A WITH query may have any name.
+    """
+    return sql if "with" in sql.lower() else _DIGITS.sub(lambda number: "0.0" if number[1] else "0", sql)
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,8 +24,29 @@ class _Databases(NamedTuple):
     """The database path of each schema, by the name that the catalog shows for the schema."""
 
 
+CachedTables = Callable[[str, str], Tables | None]
+"""A function that returns the tables that were listed last for a schema and its database path, if any."""
+
+
+class _Listed(NamedTuple):
+    database: str
+    version: object
+    """The `Table.version` of `all_devices`, which stands for the whole listing without keeping it alive."""
+
+
+class NameSources(NamedTuple):
+    """What the table names of a statement were resolved with."""
+
+    databases: Mapping[str, str] | None
+    """The database path of each schema, or None if no other database could change what the names mean."""
+    listings: Mapping[str, _Listed]
+    """The listing of each schema that was searched."""
+
+
 class Schemas:
-    def __init__(self, reader: NodeReader, list_tables: ListTables) -> None:
+    def __init__(self, reader: NodeReader, list_tables: ListTables, cached_tables: CachedTables) -> None:
+        self._cached_tables = cached_tables
+        self._depends_on_databases = False
         self._reader = reader
         self._list_tables = list_tables
         self._databases: _Databases | None = None
@@ -35,6 +56,7 @@ class Schemas:
     def expire(self) -> None:
         """Forget the cached schemas and tables. Between two such calls, a statement always sees the same tables."""
         self._databases = None
+        self._depends_on_databases = False
         self._tables.clear()
         self._by_name.clear()
 
@@ -79,6 +101,30 @@ class Schemas:
             "to read another database, write schema.table, such as works.press for root.works.press",
         )
 
+    def name_sources(self) -> NameSources:
+        """Return what the names that were looked up since `expire` depend on."""
+        paths = self.databases()
+        listings = {schema: _Listed(paths[schema], _version_of(tables)) for schema, tables in self._tables.items()}
+        return NameSources(paths if self._depends_on_databases else None, listings)
+
+    def unconfirmed_table(self, sources: NameSources, schema: str, name: str) -> Table | None:
+        """Return a table that an earlier statement has found with `sources`, or None if they may have changed.
+
+        The node is asked about everything except the table's own database. The caller must confirm the table's schema
+        version, which costs no request if it reads the table anyway.
+        """
+        own = sources.listings[schema]
+        tables = self._cached_tables(schema, own.database)
+        if tables is None or _version_of(tables) is not own.version:
+            return None
+        if sources.databases is not None and sources.databases != self.databases():
+            return None
+        for other in sources.listings.keys() - {schema}:
+            database, version = sources.listings[other]
+            if _version_of(self._list_tables(other, database, self._reader)) is not version:
+                return None
+        return tables.by_name[name]
+
     def _known(self) -> _Databases:
         if self._databases is None:
             paths = sorted(self._reader.databases())
@@ -96,11 +142,26 @@ class Schemas:
         found = names.meanings(written)
         if len(found) > 1:
             raise ambiguous("schema", written, list(map(names.choice, found)), SqlState.AMBIGUOUS_ALIAS)
-        return names.listed[found[0]] if found else None
+        schema = names.listed[found[0]] if found else None
+        self._depends_on_databases |= schema is None or not self._always_means(written, schema)
+        return schema
+
+    def _always_means(self, written: Written, schema: str) -> bool:
+        """Tell whether a name means this schema for as long as the listing of its database stays the same.
+
+        A quoted name prefers its exact spelling, and only a spelling with a dot can belong to two databases. A database
+        with readable devices is visible, whatever happens to the user's other privileges.
+        """
+        is_exact = written.is_quoted and written.text == _named(self.databases()[schema]).spelling
+        return is_exact and "." not in written.text and len(self._tables_of(schema).by_name[ALL_DEVICES].devices) > 0
 
     def _full_name(self, schema: str, position: int) -> str:
         names = self._known().names
         return f"{names.choice(names.listed.index(schema))}.{self._tables_of(schema).names.choice(position)}"
+
+
+def _version_of(tables: Tables) -> object:
+    return tables.by_name[ALL_DEVICES].version
 
 
 def _named(database: str) -> Named:

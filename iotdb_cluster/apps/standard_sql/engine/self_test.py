@@ -26,7 +26,7 @@ _IS_ACCEPTED = {
 
 def prove_check_of_statements() -> None:
     """Run the statement check on the samples, and raise `StartRefused` if it gets one wrong."""
-    with closing(Duck(Limits())) as duck, closing(duck.cursor("UTC")) as cursor:
+    with closing(Duck(Limits())) as duck, closing(duck.cursor()) as cursor:
         for sql, is_accepted in _IS_ACCEPTED.items():
             if _accepts(cursor, sql) != is_accepted:
                 raise StartRefused(

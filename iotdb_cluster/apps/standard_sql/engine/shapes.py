@@ -20,6 +20,7 @@ SHAPES_MAX_COUNT = 64
 _SHAPE_MAX_SIZE = 20_000
 """The size of the largest query that is cached: the characters of its translation, plus 20 per column it reads."""
 _COLUMN_SIZE = 20
+_CHECKED_MAX_CHARACTERS = 100_000
 _TYPES_MAX_CHARACTERS = 100_000
 _VALUES_MAX_CHARACTERS = 200_000
 
@@ -52,6 +53,8 @@ class Source:
         self.read: Callable[[], Iterable[pa.RecordBatch]] | None = None
         """The function that produces the batches. Each run of a query sets its own."""
         self.error: Exception | None = None
+        self.was_read = False
+        """Whether a run has asked for batches. With `LIMIT 0`, for example, none does."""
 
     def __arrow_c_schema__(self) -> object:
         return self.schema.__arrow_c_schema__()
@@ -61,6 +64,7 @@ class Source:
 
     def _batches(self) -> Iterator[pa.RecordBatch]:
         assert self.read is not None
+        self.was_read = True
         try:
             yield from self.read()
         except Exception as error:
@@ -91,6 +95,8 @@ class Shapes:
     def __init__(self) -> None:
         self.types: BoundedCache[str, str] = BoundedCache(_TYPES_MAX_CHARACTERS)
         """The types of expressions without columns."""
+        self.checked: BoundedCache[Hashable, bool] = BoundedCache(_CHECKED_MAX_CHARACTERS)
+        """The translations that have passed `check_statement`, in the form of `without_numbers`, with their sources."""
         self.values: BoundedCache[Hashable, list[tuple[Any, ...]]] = BoundedCache(_VALUES_MAX_CHARACTERS)
         """The values of constants, and the devices that meet conditions on tags."""
         self._idle: dict[Hashable, BoundQuery] = {}

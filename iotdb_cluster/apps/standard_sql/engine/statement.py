@@ -1,6 +1,6 @@
 """One run of a query: its cursor in DuckDB, and the sources that it reads."""
 
-from collections.abc import Callable, Hashable, Iterator
+from collections.abc import Callable, Collection, Hashable, Iterator
 from contextlib import ExitStack
 from typing import Any
 
@@ -13,7 +13,12 @@ from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import Typ
 from iotdb_cluster.apps.standard_sql.engine.meanings.translation import with_postgres_meanings
 from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import is_inexact
 from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
-from iotdb_cluster.apps.standard_sql.engine.relations import check_statement, point_to_source, rewrite_table_functions
+from iotdb_cluster.apps.standard_sql.engine.relations import (
+    check_statement,
+    point_to_source,
+    rewrite_table_functions,
+    without_numbers,
+)
 from iotdb_cluster.apps.standard_sql.engine.resolution.outputs import Schemas
 from iotdb_cluster.apps.standard_sql.engine.scans.completeness import CompleteScan
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Scan
@@ -38,6 +43,7 @@ class Statement:
     """One run of a query in DuckDB. Give each table its source, then call `bind`, and then `start`."""
 
     def __init__(self, duck: Duck, zone: str, shapes: Shapes, reader: NodeReader, list_tables: ListTables) -> None:
+        duck.use_time_zone(zone)
         self.zone = zone
         self.reader = reader
         self.earlier_scans: list[Scan] = []
@@ -49,7 +55,8 @@ class Statement:
         self._tables: dict[str, pa.Table] = {}
         self._own_cursor: duckdb.DuckDBPyConnection | None = None
         self._bound: BoundQuery | None = None
-        self._key: Hashable = None
+        self.shape: Hashable = None
+        """The key under which `Shapes` keeps the translation of the bound query."""
         self._is_reusable = False
         self._streams = ExitStack()
 
@@ -67,14 +74,37 @@ class Statement:
         Set `marks_numerics` if another query will use the result, so that columns of doubles that stand in for numerics
         get the metadata `INEXACT_MARK`."""
         schemas = [(name, schema.serialize().to_pybytes()) for name, schema in self._schemas.items()]
-        self._key = self.zone, shape_of(tree), marks_numerics, *schemas
-        self._bound = self._shapes.take(self._key) or self._translated(tree, marks_numerics=marks_numerics)
+        self.shape = self.zone, shape_of(tree), marks_numerics, *schemas
+        self._bound = self._shapes.take(self.shape) or self._translated(tree, marks_numerics=marks_numerics)
         self._is_reusable = True
         for name, scan in self._scans.items():
             self._bound.sources[name].read = CompleteScan(scan, self.reader, self._list_tables).batches
         for name, rows in self._tables.items():
             self._bound.sources[name].read = rows.to_batches
         return self._bound.schema
+
+    def bind_again(self, shape: Hashable, scan: Scan) -> pa.Schema | None:
+        """Let the cached translation of a query of one table read another scan, and return its result schema.
+
+        The scan begins at once, because its first page tells whether the listing of its table is still current. Returns
+        None if it is not, or if no such translation is idle. The statement is then still unbound.
+        """
+        bound = self._shapes.take(shape)
+        if bound is None:
+            return None
+        ((name, source),) = bound.sources.items()
+        complete = CompleteScan(scan, self.reader, self._list_tables)
+        with ExitStack() as unused:
+            unused.callback(self._shapes.keep, shape, bound)
+            if not (source.was_read and complete.begin_if_current()):
+                return None
+            unused.pop_all()
+        source.read = complete.batches
+        self._scans[name] = scan
+        self.shape = shape
+        self._bound = bound
+        self._is_reusable = True
+        return bound.schema
 
     def start(self) -> Iterator[pa.RecordBatch]:
         """Run the query. Its result is computed while it is read."""
@@ -111,7 +141,7 @@ class Statement:
         query = query.copy()
         types = self.types_in(query, lambda node: None if rows is None else rows.schema)
         sql = to_sql(with_postgres_meanings(query, types))
-        check_statement(self._cursor, sql, [GIVEN])
+        self._check(sql, [GIVEN])
         if rows is not None:
             self._cursor.register(GIVEN, rows)
         try:
@@ -169,7 +199,7 @@ class Statement:
         if bound is None:
             return
         if self._is_reusable:
-            self._shapes.keep(self._key, bound)
+            self._shapes.keep(self.shape, bound)
         else:
             bound.cursor.close()
 
@@ -178,7 +208,7 @@ class Statement:
         """The statement's own cursor, opened on first use. A statement whose translation is cached usually needs
         none."""
         if self._own_cursor is None:
-            self._own_cursor = self._duck.cursor(self.zone)
+            self._own_cursor = self._duck.cursor()
         return self._own_cursor
 
     @property
@@ -186,7 +216,7 @@ class Statement:
         return {name: source.schema for name, source in (self._scans | self._tables).items()}
 
     def _new_source(self, node: exp.Table) -> str:
-        name = f"source {len(self._scans) + len(self._tables) + 1}"
+        name = f"source#{len(self._scans) + len(self._tables) + 1}"
         point_to_source(node, name)
         return name
 
@@ -203,7 +233,7 @@ class Statement:
         if isinstance(tree, exp.Values):
             tree = exp.Select(expressions=[exp.Star()], from_=exp.From(this=tree))
         sql = to_sql(tree)
-        check_statement(cursor, sql, schemas)
+        self._check(sql, schemas)
         computed = cursor.sql(sql)
         relation = with_postgres_types(computed)
         schema = pa.schema(zip(computed.columns, map(arrow_type, relation.types), strict=True))
@@ -213,6 +243,12 @@ class Statement:
         self._own_cursor = None
         keeps_types = all(map(survives_arrow, computed.types))
         return BoundQuery(sql, cursor, sources, relation, schema, keeps_types)
+
+    def _check(self, sql: str, sources: Collection[str]) -> None:
+        key = without_numbers(sql), *sources
+        if not self._shapes.checked.get(key):
+            check_statement(self._cursor, sql, sources)
+            self._shapes.checked.put(key, value=True, size=len(sql))
 
     def _to_the_end(self, batches: pa.RecordBatchReader) -> Iterator[pa.RecordBatch]:
         """Yield all batches, and then mark the bound query as reusable unless a scan failed.
@@ -231,7 +267,7 @@ class Statement:
         if (known := self._shapes.types.get(sql)) is not None:
             return known
         try:
-            check_statement(self._cursor, sql, ())
+            self._check(sql, ())
             return self._shapes.types.put(sql, str(self._cursor.sql(sql).types[0]), len(sql))
         except PgError, duckdb.DataError, duckdb.ProgrammingError, duckdb.NotSupportedError:
             return None

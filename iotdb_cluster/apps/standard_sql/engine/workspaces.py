@@ -7,6 +7,7 @@ several times as much as such a query.
 from threading import Lock
 
 from iotdb_cluster.apps.standard_sql.engine.duck import Duck, Limits
+from iotdb_cluster.apps.standard_sql.engine.plans import Plans
 from iotdb_cluster.apps.standard_sql.engine.shapes import Shapes
 
 IDLE_MAX_COUNT = 10
@@ -20,6 +21,7 @@ class Workspace:
     def __init__(self, limits: Limits) -> None:
         self.duck = Duck(limits)
         self.shapes = Shapes()
+        self.plans = Plans()
 
     def close(self) -> None:
         self.shapes.close()

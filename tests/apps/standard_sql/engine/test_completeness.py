@@ -43,7 +43,8 @@ def test_a_widening_fails_a_running_query_and_the_next_one_has_the_new_type(data
     database.execute("CREATE TIMESERIES $.m.a.v INT32", "INSERT INTO $.m.a(time, v) VALUES (1, 1)", "FLUSH")
     assert "[(1,)]" == repr(database.rows(sql)) == repr(database.rows(sql))
     run_before_the_first_read(monkeypatch, lambda: database.execute("ALTER TIMESERIES $.m.a.v SET DATA TYPE DOUBLE"))
-    assert "again" in database.error(sql).message
+    # The comment makes a form without a plan. One with a plan would notice the change in time, and succeed.
+    assert "again" in database.error(f"{sql} -- new").message
     assert "[(1.0,)]" == repr(database.rows(sql))
     database.execute("INSERT INTO $.m.a(time, v) VALUES (1, 0.75)")
     assert [(0.75,)] == database.rows(sql)

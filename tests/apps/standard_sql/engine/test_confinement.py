@@ -8,7 +8,7 @@ import pytest
 
 from iotdb_cluster.apps.standard_sql.engine import Limits
 from iotdb_cluster.apps.standard_sql.engine.duck import Duck
-from iotdb_cluster.apps.standard_sql.engine.relations import check_statement
+from iotdb_cluster.apps.standard_sql.engine.relations import check_statement, without_numbers
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 from tests.apps.standard_sql.engine.rig import opened
 
@@ -57,7 +57,7 @@ def test_a_write_is_refused_with_the_ways_to_write(database, sql):
         ('WITH RECURSIVE "{0}" AS (SELECT * FROM "{0}") SELECT * FROM "{0}"', SqlState.UNDEFINED_TABLE),
         ('WITH RECURSIVE a AS (SELECT * FROM "{0}"), "{0}" AS (SELECT 1) SELECT * FROM a', SqlState.UNDEFINED_TABLE),
         ('WITH RECURSIVE "{0}" AS (SELECT * FROM "{0}" UNION SELECT 1) SELECT * FROM "{0}"', SqlState.UNDEFINED_TABLE),
-        ('WITH "Source 1" AS (SELECT 5 AS v) SELECT v FROM d', SqlState.SYNTAX_ERROR),
+        ('WITH "Source#1" AS (SELECT 5 AS v) SELECT v FROM d', SqlState.SYNTAX_ERROR),
         ("SELECT * FROM duckdb_tables", SqlState.UNDEFINED_TABLE),
         ("SELECT * FROM read_csv('{}')", SqlState.INSUFFICIENT_PRIVILEGE),
         ("SELECT * FROM d, LATERAL read_text('{}') t", SqlState.INSUFFICIENT_PRIVILEGE),
@@ -120,8 +120,14 @@ def test_duckdb_itself_refuses_files_extensions_connections_and_settings(file, t
             "SET memory_limit = '100GB'",
         ]:
             with pytest.raises(duckdb.Error, match="disabled|locked|requires the extension"):
-                duck.cursor("UTC").execute(sql)
+                duck.cursor().execute(sql)
         server.setblocking(False)
         with pytest.raises(BlockingIOError):
             server.accept()
     assert {"own.csv", "spill"} == {each.name for each in tmp_path.rglob("*")}
+
+
+def test_only_statements_that_differ_in_numbers_share_a_check():
+    assert without_numbers("SELECT 1, (2.5) LIMIT 3") == without_numbers("SELECT 20, (30.25) LIMIT 40")
+    for sql in ('FROM "source#{}"', 'WITH "a 1" AS (SELECT 1) FROM "a {}"', "SELECT $a1$, 0 $a{}$", "SELECT {}x1F"):
+        assert without_numbers(sql.format(1)) != without_numbers(sql.format(0))

@@ -8,7 +8,7 @@ import pytest
 from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine import parse, shapes, statement
-from iotdb_cluster.apps.standard_sql.engine.meanings.times import with_fixed_now
+from iotdb_cluster.apps.standard_sql.engine.arguments import Arguments
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import is_constant
 from iotdb_cluster.apps.standard_sql.engine.templates import to_sql
 from tests.apps.standard_sql.engine.rig import at, read
@@ -65,7 +65,9 @@ def test_no_function_of_the_clock_or_of_randomness_is_kept_as_a_constant():
     for name in exp.FUNCTION_BY_NAME:
         for arguments in ("", "1", "1, 2", "1, 2, 3"):
             with suppress(Exception):  # Most functions have no translation for such arguments.
-                (item,) = with_fixed_now(parse(f"SELECT {name}({arguments})").tree.copy(), at("2024-01-02")).expressions
+                tree = parse(f"SELECT {name}({arguments})").tree.copy()
+                Arguments((), ()).fill_now(tree)
+                (item,) = tree.expressions
                 if is_constant(item):
                     constants[f"{name}({arguments})"] = to_sql(item.unalias())
     changing = re.compile(r"CURRENT_(DATE|TIME(?!ZONE))|LOCALTIME|\b(NOW|TODAY|RANDOM|UUID|AGE)\(", re.IGNORECASE)

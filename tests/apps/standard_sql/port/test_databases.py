@@ -54,9 +54,10 @@ def test_only_the_database_that_has_changed_is_listed_again(root, connection, mo
 
 @pytest.mark.parametrize("sql", ["SELECT avg(strokes) FROM press", "SELECT * FROM press WHERE strokes < 0"])
 def test_the_last_page_of_a_scan_proves_that_it_is_complete(connection, monkeypatch, sql):
-    connection.execute(sql)
+    connection.execute("SELECT count(*) FROM press")
     asked = noted_calls(monkeypatch, "schema_version")
-    connection.execute(sql)
+    for _ in range(3):
+        connection.execute(sql.replace("press", "press AS first_of_its_form"))
     assert ["root.works"] == asked
 
 

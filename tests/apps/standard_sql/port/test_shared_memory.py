@@ -108,9 +108,9 @@ def test_only_the_borrower_stops_when_the_pool_runs_out():
 def test_sharing_unlocks_no_other_setting_and_outlasts_the_connection():
     with closing(Duck(Limits(shares_memory=True))) as duck:
         duck.memory.try_limit(300)
-        assert [("300.0 MiB",)] == duck.cursor("UTC").execute("SELECT current_setting('memory_limit')").fetchall()
+        assert [("300.0 MiB",)] == duck.cursor().execute("SELECT current_setting('memory_limit')").fetchall()
         with pytest.raises(duckdb.Error, match="locked"):
-            duck.cursor("UTC").execute("SET max_temp_directory_size = '100GB'")
+            duck.cursor().execute("SET max_temp_directory_size = '100GB'")
     duck.memory.try_limit(256)
     assert (0, 256) == (duck.memory.used_mb(), duck.memory.limit_mb)
 
@@ -157,5 +157,5 @@ def test_no_statement_changes_the_limit(node, root):
                 connection.execute(statement)
             assert (6,) == connection.execute("SELECT sum(i) FROM generate_series(1, 3) i").fetchone()
             duck = cursor.call_args.args[0]
-            limit = duck.cursor("UTC").execute("SELECT current_setting('memory_limit')").fetchone()
+            limit = duck.cursor().execute("SELECT current_setting('memory_limit')").fetchone()
             assert ("64.0 MiB",) == limit, statement

@@ -4,7 +4,7 @@ Most of them concern daylight saving time: around a clock change, DuckDB compute
 PostgreSQL uses the elapsed time."""
 
 import re
-from datetime import datetime
+from collections.abc import Callable
 
 from sqlglot import exp
 
@@ -75,19 +75,22 @@ _SHORT_UNITS = {
 }
 
 
-def with_fixed_now(tree: exp.Expr, now: datetime) -> exp.Expr:
-    """Replace the current time by a constant, so that the nodes and DuckDB test rows against the same time."""
+def with_fixed_now(tree: exp.Expr, now_for: Callable[[exp.Expr], exp.Expr]) -> exp.Expr:
+    """Replace the current time by a constant, so that the nodes and DuckDB test rows against the same time.
+
+    `now_for` returns that time as a string literal, given the function call that asks for it.
+    """
 
     def fixed(node: exp.Expr) -> exp.Expr:
         name = function_name(node)
         if name in ("current_timestamp", "transaction_timestamp", "statement_timestamp", "clock_timestamp"):
-            return cast(exp.Literal.string(now.isoformat()), "TIMESTAMPTZ")
+            return cast(now_for(node), "TIMESTAMPTZ")
         if name == "current_time":
             raise unsupported(
                 "current_time is a time of day with a zone, which is not supported: use localtime or now()"
             )
         if name in _LOCAL_TYPES:
-            instant = cast(exp.Literal.string(now.isoformat()), "TIMESTAMPTZ")
+            instant = cast(now_for(node), "TIMESTAMPTZ")
             local = cast(instant, "TIMESTAMP") if name == "localtime" else instant
             return cast(local, _LOCAL_TYPES[name])
         return node

@@ -1,16 +1,20 @@
-"""A query that comes again with other times is not parsed again, and has the tree that parsing would give."""
+"""A query that comes again with other literals is not parsed again, and has the tree that parsing would give."""
 
 import pytest
 
 from iotdb_cluster.apps.standard_sql.engine import parsing
+from iotdb_cluster.apps.standard_sql.engine.arguments import Arguments
 from iotdb_cluster.apps.standard_sql.engine.shapes import shape_of
 from iotdb_cluster.apps.standard_sql.errors import PgError
 
 INSTANTS = ("2024-03-05T08:00:00.317Z", "2024-03-05 09:30:00+05:30", "2024-13-45 00:00:00")
+NUMBERS = ("5", "12.50", "123456789012345678901234567890")
 PANELS = [
     "SELECT avg(v) FROM m WHERE time BETWEEN '{0}' AND '2024-03-05T08:00:00.317Z'",
     "EXPLAIN SELECT '{0}'::timestamptz, max(v) FROM m WHERE time >= timestamp '{0}' - interval '1 hour' AND v > $1",
     "SELECT * FROM m WHERE time <@ tstzrange('{0}', NULL) AND time AT TIME ZONE 'Asia/Tokyo' < '{0}'",
+    "SELECT v>{1} FROM m WHERE id='a{1}' AND v BETWEEN -{1} and {1}::real AND v <> {1} * 2 AND v NOT IN (-1, {1}, 'a')",
+    "SELECT sum(v) OVER (ROWS BETWEEN 2 PRECEDING AND 3 FOLLOWING), f(a => 5), v >> 2 FROM m WHERE v != {1} ORDER BY 1",
 ]
 OTHERS = [
     "SELECT 1 AS \"'{0}'\" WHERE now() > '{0}'",
@@ -21,6 +25,10 @@ OTHERS = [
     "SELECT '{0}'::tstzrange",
     "SELECT 1 FROM m WHERE 1 '{0}'",
     "SELECT 'a'{0}'b'",
+    "SELECT 'v=' || v || ' m', 'v = {1}', \"v = {1}\", s = 'it''s', s = 'a'\n'b' /* = {1} */ FROM m",
+    "SELECT v = {1}e3, v = 0x1F, v = {1}., v = 1_000, v = .5, v = 007, v = {1} ^ 2, v = {1}x, true AND {1} FROM m",
+    "SELECT v = {1} 'a', v = {1}::interval, t = '{0}' AT TIME ZONE 'UTC', t > '{0} Asia/Tokyo' FROM m",
+    "SELECT position('a' IN ('{1}')), j = '{1}'::json, a = '{{1}}', s = 'a\\', s = '' FROM m",
 ]
 
 
@@ -29,18 +37,18 @@ def outcome(parse, text):
         query = parse(text)
     except PgError as error:
         return error.message
-    return shape_of(query.tree), query.parameter_count, query.is_explain, query.zones
+    tree = query.tree.copy()
+    Arguments(query.literals, ()).fill_literals(tree)
+    return shape_of(tree), query.parameter_count, query.is_explain, query.zones
 
 
 @pytest.mark.parametrize("form", PANELS + OTHERS)
 def test_the_tree_or_the_error_is_that_of_the_whole_text(form):
-    for text in map(form.format, INSTANTS):
+    for text in map(form.format, INSTANTS, NUMBERS, strict=True):
         assert outcome(parsing._parse, text) == outcome(parsing.parse, text)
 
 
 @pytest.mark.parametrize("form", PANELS)
 def test_a_panel_is_parsed_once(form):
-    parsing._cached.cache_clear()
-    for instant in INSTANTS:
-        parsing.parse(form.format(instant))
-    assert 1 == parsing._cached.cache_info().misses
+    first, *others = [parsing.parse(text) for text in map(form.format, INSTANTS, NUMBERS, strict=True)]
+    assert all(query.tree is first.tree for query in others)
