@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from iotdb_cluster.topology.moves import RANK, SERVING_AFTER
-from tests.models import install_gate, install_offers, slot_move, spread
+from tests.models import install_gate, install_offers, last_copy, slot_move, spread
 from tests.models.explore import explore
 
 
@@ -100,6 +100,20 @@ def test_own_files_need_each_of_their_rules(rule: str) -> None:
 @pytest.mark.parametrize("rule", install_offers.RULES)
 def test_a_group_stops_without_a_rule_of_offers(rule: str) -> None:
     assert search_offers(install_offers.Model(rule)).stuck
+
+
+def search_last_copy(model: last_copy.Model) -> Any:
+    return explore("", last_copy.State(), model.steps, model.check, model.is_fair, model.is_good)
+
+
+def test_a_replica_keeps_the_last_copy_of_given_up_rows_and_the_move_ends() -> None:
+    result = search_last_copy(last_copy.Model())
+    assert result.complete and {} == result.violations and result.stuck is None
+
+
+@pytest.mark.parametrize("rule", last_copy.RULES)
+def test_the_last_copy_is_lost_without_one_of_its_rules(rule: str) -> None:
+    assert search_last_copy(last_copy.Model(rule)).violations
 
 
 def search_spread(model: spread.Model) -> Any:

@@ -13,9 +13,9 @@ from typing import Protocol
 import structlog
 
 from iotdb_cluster.clock import Deadline, OnProgress
-from iotdb_cluster.cluster.datagroup.copy_attempt import CopyAttempt, new_losses
+from iotdb_cluster.cluster.datagroup.copy_attempt import CopyAttempt
+from iotdb_cluster.cluster.datagroup.logged_rows import LogOwner, apply_own_log
 from iotdb_cluster.cluster.datagroup.room import DiskRoom
-from iotdb_cluster.cluster.raft.core import Raft
 from iotdb_cluster.cluster.raft.events import SnapshotSent
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.offered_history import OfferedHistory
@@ -56,18 +56,14 @@ REFUSED_PAUSE_MAX_TIMEOUTS = 10
 OFFER_NUMBER_MAX = 1 << 62
 
 
-class Member(Protocol):
+class Member(LogOwner, Protocol):
     """The view of a `DataGroupMember` that its components, such as the flusher, may use. Some of them extend this
     protocol.
     """
 
-    context: Context
-    group: GroupId
     header: Node | None
-    raft: Raft
     store: GroupStore
     room: DiskRoom
-    is_closed: bool
 
     def flush_soon(self) -> None:
         """Flush after this turn."""
@@ -92,13 +88,17 @@ def _disputed_ranges(member: Member) -> tuple[DisputedRange, ...]:
     return tuple(DisputedRange(path, span.first, span.last) for path, spans in by_database for span in spans)
 
 
-def _flush_last_copies(member: Member, received: Manifest) -> None:
-    """Request a flush and raise `Busy` if a snapshot would discard rows in memory at times that its source has lost.
+async def _flush_last_copies(member: Member, received: Manifest) -> None:
+    """Request a flush and raise `Busy` if a snapshot would discard unflushed rows at times that its source has lost.
 
     A copy protects only files, and this replica may have flushed later than those that have given up their file.
     """
-    for database, spans in new_losses(member.store.files.manifest, received).items():
-        if member.store.history.has_rows_in_memory(database, spans):
+    known = {loss for database in member.store.files.manifest.databases for loss in database.losses}
+    losses = [(each.path, loss) for each in received.databases for loss in each.losses if loss not in known]
+    if losses:
+        await apply_own_log(member)
+    for database, loss in losses:
+        if member.store.history.has_rows_in_memory(database, loss.spans):
             member.flush_soon()
             raise Busy(f"this replica may have the last copy of lost rows of {database}, and must flush them first")
 
@@ -391,6 +391,7 @@ class SnapshotReceiver:
         offered = offer.manifest.covered
         if store.awaited is not None and offered.index < store.awaited.index:
             raise Busy(f"this replica has a part of entry {store.awaited.index}, and the snapshot ends before that")
+        await _flush_last_copies(member, offer.manifest)
         directory = f"{store.history.directory}/{STAGED_DIRECTORY}"
         report = partial(self.note_copy, member.group)
         granted_bytes = member.room.bytes_for_smaller_snapshot
@@ -402,7 +403,8 @@ class SnapshotReceiver:
 
         while True:
             async with copy.staged(may_take_step) as result:
-                _flush_last_copies(member, result.manifest)
+                # Another member may have served a time range in which it has given up a file.
+                await _flush_last_copies(member, result.manifest)
                 installed: Pending[None] = Pending()
                 context.runtime.call_soon(partial(member.begin_install, result.manifest, result.staged, installed))
                 await self._in_time(installed)

@@ -445,7 +445,8 @@ class OwnSource:
     def __init__(self, world):
         only_move(world, pieces=1)
         world.members_of_source, world.own_source = [7, 1], self
-        self.store = SimpleNamespace(schema=SimpleNamespace(databases=list))
+        files = SimpleNamespace(manifest=SimpleNamespace(databases=()))
+        self.store = SimpleNamespace(schema=SimpleNamespace(databases=list), files=files)
         self.offers = self
         self.refusal = None
         remote = world.source.files[1]

@@ -10,10 +10,12 @@ from functools import partial
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.drop_leftovers import check_offer
 from iotdb_cluster.cluster.controllers.moves.copy_progress import CopyProgress
+from iotdb_cluster.cluster.controllers.repairs.last_copies import unreported_losses
 from iotdb_cluster.cluster.datagroup.file_offers import OfferedMove
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.installs import digest_of
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
@@ -211,9 +213,8 @@ class SourceChooser:
         here = self._groups.get(group)
         if here is None:
             raise Unreachable(f"this node has no replica of data group {group}")
-        check_offer(here.store, self._cluster.state, record.move)
         deadline = Deadline.after(self._context.clock, self._call_timeout_ms)
-        offered = await here.offers.offer_move(record, deadline, fenced=fenced)
+        offered = await offer_move(here, self._cluster.state, record, deadline, fenced=fenced)
         return self._source_of(node, group, offered)
 
     async def _ask(
@@ -258,3 +259,14 @@ def _has_buckets(record: MoveRecord) -> bool:
 
 def _with_first(first: Node | None, nodes: Sequence[Node]) -> list[Node]:
     return sorted(nodes, key=lambda node: node != first)
+
+
+async def offer_move(
+    member: DataGroupMember, state: MetaState, record: MoveRecord, deadline: Deadline, *, fenced: bool
+) -> OfferedMove:
+    """Offer a replica's files of a move to any node. Raises `Busy` while the move could lose rows."""
+    check_offer(member.store, state, record.move)
+    if reports := unreported_losses(member, state):
+        # An absent replica with the last copy of the rows must hear of the loss before it hears of the copy.
+        raise Busy(f"this replica must first report the lost files of {reports[0].database}")
+    return await member.offers.offer_move(record, deadline, fenced=fenced)

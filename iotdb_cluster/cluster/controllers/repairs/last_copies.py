@@ -9,6 +9,7 @@ import structlog
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
+from iotdb_cluster.cluster.datagroup.logged_rows import apply_own_log
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
 from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import IncompleteRecord
@@ -47,12 +48,24 @@ def unseen_losses(store: GroupStore, state: MetaState) -> list[IncompleteRecord]
 def may_release(store: GroupStore, state: MetaState, move: int) -> bool:
     """Tell whether a replica may drop the data that a move has taken to another group.
 
-    A move cannot copy a time range that no running replica has. So a file that was given up for it was reported before
-    the meta log says that the move has copied its data, and a node that has read so far knows the loss.
+    A source reports its lost files before it offers the data of a move. So a node knows these losses once its meta log
+    says that the move has copied its data. `tests/models/last_copy.py` searches this rule.
     """
     record = state.moves.record(move)
     is_level = move <= state.moves.newest if record is None else record.copied or record.decision is not None
     return is_level and not unseen_losses(store, state)
+
+
+def unreported_losses(member: DataGroupMember, state: MetaState) -> list[SourceDamaged]:
+    """Return the reports of a replica's lost files that the meta log lacks. A replica without peers needs none."""
+    reports = [
+        SourceDamaged(database.path, loss)
+        for database in member.store.files.manifest.databases
+        for loss in database.losses
+        if database.incarnation == state.incarnation_of(database.path) and not state.knows_loss(database.path, loss)
+    ]
+    membership = member.raft.membership if reports else None
+    return reports if membership is not None and len(membership.members) > 1 else []
 
 
 class LastCopies:
@@ -74,24 +87,15 @@ class LastCopies:
             try:
                 for record in unseen_losses(member.store, self._cluster.state):
                     await self._protect(member, record)
-                await self._report_losses(member)
+                for report in unreported_losses(member, self._cluster.state):
+                    plan = plan_of(pipe_payload(report))
+                    await self._group_client.one(META_GROUP, plan, self._context.write_deadline())
             except RequestError as error:
                 log.info("lost_files_not_handled_yet", group=member.group, reason=str(error))
         for member in list(self._uncompared):
             if member.is_closed or _has_caught_up(member):
                 member.store.history.disputes.request_comparison()
                 self._uncompared.remove(member)
-
-    async def _report_losses(self, member: DataGroupMember) -> None:
-        membership, state = member.raft.membership, self._cluster.state
-        if membership is None or len(membership.members) < 2:
-            return
-        for database in member.store.files.manifest.databases:
-            for loss in database.losses:
-                is_current = database.incarnation == state.incarnation_of(database.path)
-                if is_current and not state.knows_loss(database.path, loss):
-                    report = plan_of(pipe_payload(SourceDamaged(database.path, loss)))
-                    await self._group_client.one(META_GROUP, report, self._context.write_deadline())
 
     async def _protect(self, member: DataGroupMember, record: IncompleteRecord) -> None:
         """Link the replica's files of the lost times into `damaged`, and dispute these times if the files are intact.
@@ -100,6 +104,7 @@ class LastCopies:
         """
         context, store, database = self._context, member.store, record.database
         history, spans = store.history, [each.span for each in record.ranges]
+        await apply_own_log(member)
         if history.has_rows_in_memory(database, spans):
             await member.flushing.flush_up_to(member.applied.index, Deadline.after(context.clock, _FLUSH_MS))
         space_limit = SpaceLimit(context.disk, copy_floor_bytes(context))

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from contextlib import closing
 from typing import Any
 
-from iotdb_cluster.cluster.controllers.drop_leftovers import check_offer
+from iotdb_cluster.cluster.controllers.moves.sources import offer_move
 from iotdb_cluster.cluster.datagroup.comparison import present_page
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.raft.events import CommitReported
@@ -165,9 +165,7 @@ class DataService(RaftService):
         elif record is None or record.move.role_of(member.group) is None:
             raise RequestError(f"no move {move} of the data group of header {member.group} is known here")
         else:
-            check_offer(member.store, self._node.cluster.state, record.move)
-            deadline = self._read_deadline()
-            offered = await member.offers.offer_move(record, deadline, fenced=fenced)
+            offered = await offer_move(member, self._node.cluster.state, record, self._read_deadline(), fenced=fenced)
         return structs.PullMoveAnswer(content=offered.data, paths=list(offered.paths))
 
     async def committed_history(self, header: structs.Node | None, caller: Caller) -> structs.CommittedHistory:

@@ -1,14 +1,17 @@
 """After `check --give-up`, damaged replicas follow the one that gave up its file, and intact rows are not lost."""
 
+from contextlib import nullcontext
 from unittest.mock import AsyncMock, patch
 
 import pytest
 
+from iotdb_cluster.cluster.controllers.members import replicas
 from iotdb_cluster.cluster.controllers.repairs import history_checks
 from iotdb_cluster.cluster.controllers.repairs.last_copies import LastCopies
 from iotdb_cluster.cluster.datagroup.flushing import Flusher
 from iotdb_cluster.cluster.metagroup.member import plan_of
 from iotdb_cluster.protocol.payloads.moves import intend_payload
+from iotdb_cluster.storage.logstore.journal import Journal
 from iotdb_cluster.storage.timeseries.jobs.check import set_aside
 from iotdb_cluster.topology.hashing import slot_of
 from iotdb_cluster.types.identity import META_GROUP
@@ -149,22 +152,70 @@ def test_a_snapshot_does_not_discard_given_up_rows_that_a_replica_has_only_in_me
     assert files_aside(absent)
 
 
-def move_the_database(scene, node):
+@pytest.mark.parametrize("has_stored_commit_index", [pytest.param(True, marks=pytest.mark.long), False])
+def test_a_snapshot_does_not_discard_given_up_rows_that_a_replica_has_only_in_its_log(has_stored_commit_index):
+    with nullcontext() if has_stored_commit_index else patch.object(Journal, "note_commit"):
+        scene, absent = with_rows_on_one_absent_node(has_flushed=False, log_keep_entries=8)
+    for _ in range(2):
+        scene.write_until_the_log_is_dropped()
+    group = scene.owner(DATABASE)
+    behind = scene.member(scene.nodes[0], group).applied
+    with patch.object(LastCopies, "step", AsyncMock()), scene.counting_reads() as served:
+        absent.start()
+        scene.run_ms(1_000)
+        scene.until(lambda: scene.member(absent, group).applied >= behind)
+    assert served.bytes
+    assert files_aside(absent)
+
+
+@pytest.mark.long
+def test_a_replica_with_given_up_rows_is_dropped_only_when_they_lie_aside():
+    scene, absent = with_rows_on_one_absent_node(log_keep_entries=1_000)
+    with patch.object(LastCopies, "step", AsyncMock()):
+        absent.start()
+        scene.run_ms(3_000)
+        node, member = absent.node, replica_at(scene, absent)
+
+        def is_dropped():
+            """Look at the replica as if the meta log had taken its node out of the group."""
+            with patch.object(replicas, "belongs", return_value=False), patch.object(replicas, "may_drop"):
+                return node._controllers.replicas._is_settled(node.cluster.state.roster, member)
+
+        def try_to_drop():
+            node.context.runtime.run_in_turn(is_dropped)
+            scene.run_ms(200)
+
+        for _ in range(5):
+            try_to_drop()
+        assert not member.is_closed
+    scene.until(lambda: bool(files_aside(absent)))
+    for _ in range(5):
+        if not member.is_closed:
+            try_to_drop()
+    assert member.is_closed
+
+
+def intend_to_move_the_database(scene, node):
     source, parts = scene.owner(DATABASE), node.node.parts().node
     target = next(group for group in scene.data_groups() if group != source)
     intent = plan_of(intend_payload(source, target, [slot_of(DATABASE)]))
     node.run(parts.group_client.one(META_GROUP, intent, parts.context.write_deadline()), lambda *_: None)
-    scene.until(lambda: not scene.member(node, source).store.schema.has_database(DATABASE))
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("kept_entries", [1_000, 4], ids=["log", "snapshot"])
-def test_a_replica_keeps_the_given_up_rows_aside_although_their_database_has_moved(kept_entries):
-    scene, absent = with_rows_on_one_absent_node(log_keep_entries=kept_entries)
-    group = scene.owner(DATABASE)
-    scene.write_until_the_log_is_dropped()
-    move_the_database(scene, scene.nodes[0])
-    # The data group may reach the node long before the meta group does.
+@pytest.mark.parametrize(("kept_entries", "has_flushed"), [(1_000, True), (8, False)], ids=["log", "snapshot"])
+def test_a_replica_keeps_the_given_up_rows_aside_although_their_database_has_moved(kept_entries, has_flushed):
+    # The move may begin before any node has reported the loss.
+    with patch.object(LastCopies, "step", AsyncMock()):
+        scene, absent = with_rows_on_one_absent_node(has_flushed=has_flushed, log_keep_entries=kept_entries)
+        group = scene.owner(DATABASE)
+        for _ in range(2):
+            scene.write_until_the_log_is_dropped()
+        intend_to_move_the_database(scene, scene.nodes[0])
+        scene.run_ms(2_000)
+        assert [False] == [record.copied for record in scene.newest_state().moves.records]
+    scene.until(lambda: not scene.member(scene.nodes[0], group).store.schema.has_database(DATABASE))
+    # The data group may reach the absent node long before the meta group does.
     with patch.object(LastCopies, "step", AsyncMock()):
         absent.start()
         scene.run_ms(3_000)
