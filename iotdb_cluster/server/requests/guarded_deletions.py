@@ -5,7 +5,7 @@ its two paths would be under the new one in the end.
 """
 
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from itertools import takewhile
 
 import structlog
@@ -18,14 +18,15 @@ from iotdb_cluster.cluster.metagroup.renames import (
     RenamesHeld,
     RenamesReleased,
 )
-from iotdb_cluster.errors import NoLeader, OutcomeUnknown, RequestError
+from iotdb_cluster.errors import MetadataRefused, NoLeader, OutcomeUnknown, RequestError
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.rename_records import end_if_emptied, enter_change, existing_series, fresh_renames
 from iotdb_cluster.server.requests.watches import DatabaseWatch
-from iotdb_cluster.sql.rules import CURRENT, Rules
+from iotdb_cluster.sql.rules import CURRENT, V2020, Rules
 from iotdb_cluster.types.path_pairs import Counterpart
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, series_path, split_series
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, overlap
+from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, Plan
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 log = structlog.get_logger()
@@ -186,6 +187,22 @@ class GuardedDeletion:
                 f"{old} was being renamed to {new} meanwhile, so a copy of the deleted points may be left. Repeat "
                 "the statement, with the new path, too"
             )
+
+
+def guard_of_plan(node: NodeParts, plan: Plan | None) -> AbstractAsyncContextManager[object]:
+    """Return the context manager within which a plan of the 2020 interface may run. It guards only deletions."""
+    if not isinstance(plan, DeletePlan | DeleteTimeseriesPlan):
+        return nullcontext()
+
+    def refusal(rename: Rename, _: Sequence[str]) -> RequestError:
+        old, new = map(V2020.pattern_text, (rename.old, rename.new))
+        return MetadataRefused(
+            f"nothing was deleted, because {old} is being renamed to {new}, which would undo this plan. Finish the "
+            "rename first, or send a statement that names both paths"
+        )
+
+    guard = GuardedDeletion(node, [plan.path], V2020, refusal)
+    return guard.of_points() if isinstance(plan, DeletePlan) else guard.of_series()
 
 
 def _levels_of(pattern: str, series: str) -> Sequence[str]:

@@ -41,6 +41,7 @@ from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.server.query.fragments.mirrored import MirroredReads
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.audit import audited
+from iotdb_cluster.server.requests.guarded_deletions import guard_of_plan
 from iotdb_cluster.server.requests.ttl_changes import TtlChanges
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.server.services import convert
@@ -260,7 +261,8 @@ class RaftService:
             if isinstance(change, SetTtlPlan):
                 await TtlChanges(node.context, node.cluster, node.group_client).log(change, deadline)
             else:
-                await self._parts.writes.plain.execute(kind, path, plan, deadline)
+                async with guard_of_plan(node, change):
+                    await self._parts.writes.plain.execute(kind, path, plan, deadline)
         return status()
 
     async def propose(self, request: structs.ProposeRequest, caller: Caller) -> structs.ProposeAnswer:

@@ -1,6 +1,7 @@
 """Deletions, pipes and lagging continuous queries beside a rename that is running or was interrupted."""
 
 from contextlib import contextmanager
+from types import SimpleNamespace
 from unittest.mock import Mock, patch
 
 import pytest
@@ -9,10 +10,16 @@ from iotdb_cluster.apps.rename.renaming import Renaming
 from iotdb_cluster.cluster.metagroup.renames import HOLD_MS
 from iotdb_cluster.errors import NoLeader, OutcomeUnknown
 from iotdb_cluster.pending import Pending
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.protocol.rpc.transport import Port
+from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
 from iotdb_cluster.server.requests.statements.executor import Statements
 from iotdb_cluster.server.requests.watches import DatabaseWatch
 from iotdb_cluster.server.requests.writes import Writes
+from iotdb_cluster.server.services.peers.raft import RaftService
+from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan
+from iotdb_cluster.types.precision import GREATEST_TIME
 from tests.sim.cluster.moving_scene import new_session
 from tests.sim.cluster.query_scene import COARSE, COARSE_MS, FINE, FINE_MS
 from tests.sim.cluster.rename_scene import KILLED, RenameScene, at_call, kill, run_rename
@@ -115,6 +122,22 @@ def test_a_delete_of_one_side_is_refused_with_the_statement_for_both(pattern, ad
     scene.sql(for_both)
     scene.rename(OLD, NEW)
     assert (scene.good, []) == (scene.points(NEW), unfinished(scene))
+
+
+@pytest.mark.parametrize("plan", [DeletePlan(GREATEST_TIME, OLD), DeleteTimeseriesPlan(f"{NEW}.s")])
+def test_a_plan_on_the_cluster_port_cannot_delete_one_side_either(plan):
+    scene = plant()
+    scene.sql(f"CREATE TIMESERIES {OLD}.t FLOAT")
+    interrupt(scene)
+    node, before, errors = scene.nodes[0], scene.points_below("root"), []
+    request, caller = structs.ExecutNonQueryReq(planBytes=encode_plan(plan)), SimpleNamespace(name="127.0.0.1:1")
+    node.run(
+        RaftService(node.node.parts(), Port.DATA).execute_non_query_plan(request, caller),
+        lambda _, error: errors.append(error),
+    )
+    scene.until(lambda: bool(errors))
+    assert before == scene.points_below("root")
+    assert f"{OLD} is being renamed to {NEW}" in errors[0].message
 
 
 def test_a_delete_of_a_series_without_a_counterpart_is_ordinary_work():
