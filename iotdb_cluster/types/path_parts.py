@@ -114,6 +114,15 @@ def appended_keys(measurement: str, name: str) -> str:
     return suffix if name.startswith(measurement) and count_appended_keys(suffix) is not None else ""
 
 
+def plain_measurement(name: str) -> str:
+    """Return the shortest name of which a name is a part, such as `press` for `press,zone`, or else the name itself.
+
+    So all parts of a measurement have the same result, even if its own name has a comma.
+    """
+    prefixes = (name[:end] for end, character in enumerate(name) if end and character in ",\\")
+    return next((prefix for prefix in prefixes if appended_keys(prefix, name)), name)
+
+
 def _means_all(nodes: Sequence[str], level: int, matches_below: bool) -> bool:
     """Tell whether a pattern means all devices below one of its levels, with all their fields or with one."""
     if len(nodes) <= level:

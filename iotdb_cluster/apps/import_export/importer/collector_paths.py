@@ -10,7 +10,7 @@ from iotdb_cluster.apps.line_protocol.parser import Head
 from iotdb_cluster.apps.line_protocol.paths import DEFAULT_POLICIES, DatabaseKeys
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.sql.names import path_text
-from iotdb_cluster.types.path_parts import POLICY_SIGN
+from iotdb_cluster.types.path_parts import POLICY_SIGN, plain_measurement
 from iotdb_cluster.types.paths import ROOT, check_device, name_of, node_of, series_path, stored_path
 
 
@@ -58,7 +58,7 @@ class CollectorPaths:
         It is the first possible path at which the field's series lies neither above nor below another series, or else
         the last possible path.
         """
-        series = set(self._stored_series(database, {_stem_of(head.measurement) for head, _ in fields}))
+        series = set(self._stored_series(database, {plain_measurement(head.measurement) for head, _ in fields}))
         inner = {above for path in series for above in _paths_above(path)}
         choices: dict[Head, list[str]] = {}
         for head, name in fields:
@@ -86,13 +86,8 @@ class CollectorPaths:
             place = result.columns.index("timeseries")
             for row in result:
                 path = stored_path(row[place])
-                if _stem_of(name_of(path[len(database) + 1 :].partition(".")[0])) in stems:
+                if plain_measurement(name_of(path[len(database) + 1 :].partition(".")[0])) in stems:
                     yield path
-
-
-def _stem_of(measurement: str) -> str:
-    """Return the part that all names of a measurement share, with or without their tag keys."""
-    return measurement.partition(",")[0].rstrip("\\")
 
 
 def _paths_above(path: str) -> Iterator[str]:

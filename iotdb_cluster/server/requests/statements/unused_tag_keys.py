@@ -5,7 +5,6 @@ queries, grants and backups rely on that meaning, even when the series are gone.
 So keys are never dropped with their last series, but only when a user asks for it.
 """
 
-import re
 from collections.abc import Iterable, Sequence
 
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys, TagKeys
@@ -14,10 +13,9 @@ from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listed, Listing
 from iotdb_cluster.types.messages.wording import counted
+from iotdb_cluster.types.path_parts import plain_measurement
 from iotdb_cluster.types.paths import ROOT, WILDCARD, is_prefix, name_of, series_path, split_series
 from iotdb_cluster.types.patterns import BELOW, Pattern
-
-_END_OF_MEASUREMENT = re.compile(r"[,\\]")
 
 _DROPPED = (
     "were dropped, so lines with other tags can now take these paths. Continuous queries would add such lines to the "
@@ -103,4 +101,4 @@ async def _used_stems(update: UpdateContext, parent: str) -> set[str]:
 
 def _stem_of(path: str) -> str:
     """Return the measurement name in a path's last node without its key suffix, such as `press` for `press,zone`."""
-    return _END_OF_MEASUREMENT.split(name_of(split_series(path)[1]), maxsplit=1)[0]
+    return plain_measurement(name_of(split_series(path)[1]))
