@@ -1,6 +1,7 @@
 """`python -m bench WORKLOAD --beside SYSTEM`: measures this database and others in one run on this machine."""
 
 import argparse
+import inspect
 import tempfile
 from collections.abc import Sequence
 from contextlib import ExitStack
@@ -25,6 +26,11 @@ def main(arguments: Sequence[str] | None = None) -> None:
     """Run each workload on empty servers, and print its table."""
     parser = _parser()
     options = parser.parse_args(arguments)
+    if options.help:
+        print(_methods_of(options.workloads) if options.workloads else parser.format_help())
+        return
+    if not options.workloads:
+        parser.error("name a workload; --help lists them")
     if options.runs < 1:
         parser.error(f"--runs {options.runs}: give 1 or more")
     for name in options.workloads:
@@ -48,6 +54,11 @@ def main(arguments: Sequence[str] | None = None) -> None:
             record(name, result, is_partial=bool(options.only))
 
 
+def _methods_of(names: Sequence[str]) -> str:
+    """Describe the data and the method of workloads, by their docstrings."""
+    return "\n\n".join(f"{name}: {inspect.getdoc(WORKLOADS[name].measure)}" for name in names)
+
+
 def _parser() -> argparse.ArgumentParser:
     workloads = [f"  {name:10} {each.summary}" for name, each in WORKLOADS.items()]
     systems = [f"  {name:21} {summary}" for name, summary in BESIDE.items()]
@@ -56,8 +67,10 @@ def _parser() -> argparse.ArgumentParser:
         description=__doc__,
         epilog="\n".join(["workloads:", *workloads, "", "systems:", *systems, "", IOTDB_ADVICE]),
         formatter_class=argparse.RawDescriptionHelpFormatter,
+        add_help=False,
     )
-    parser.add_argument("workloads", nargs="+", choices=WORKLOADS, metavar="WORKLOAD")
+    parser.add_argument("workloads", nargs="*", choices=WORKLOADS, metavar="WORKLOAD")
+    parser.add_argument("-h", "--help", action="store_true", help="show this list, or the methods of named workloads")
     parser.add_argument("--beside", action="append", default=[], metavar="SYSTEM", help="may be repeated")
     parser.add_argument("--nodes", type=int, action="append", help="size of our cluster; may be repeated")
     parser.add_argument("--scale", type=float, default=1.0, help="multiplies the amount of data (default: 1)")

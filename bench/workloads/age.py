@@ -56,12 +56,39 @@ class _Figures:
 
 
 def fifth_year(run: Run) -> None:
-    """Starts, queries and flushes of a plant with 36 days and with five years. It needs 25 GB of disk."""
+    """Starts, queries and flushes of a plant with 36 days and with five years. It needs 25 GB of disk.
+
+    The plant is A, whose history is built as described for `age`.
+    """
     _compare_ages(run, A)
 
 
 def age(run: Run) -> None:
-    """The figures of `fifth_year` for each of three plants. Each needs up to 25 GB of disk."""
+    """The figures of `fifth_year` for each of three plants. Each needs up to 25 GB of disk.
+
+    These are the plants of all workloads with years of history. Their fields are decimals, and `--only B` chooses one.
+
+    - A has 500 devices with the same ten fields, and a row every second. That gives 32 files a day before ordering.
+    - B has 25 controllers with 200 names of their own, and a row every second: 800 files a day, or 25 if joined.
+    - C has 200 devices with the same ten fields, and a row every ten seconds: one file a day.
+    - D is a controller with 400 tags, each of which reports at a random moment in every 30 seconds: one file a day.
+    - E has the devices of A with a row every minute: a file every four days.
+
+    `bench/plants` builds the history within minutes. The node's own code writes some hours or a day, and the tiles of
+    one ordered partition. Each file and summary is then copied to other times by changing few bytes, and recorded as
+    tested. All these files are valid, so the nodes run unchanged, and every answer is checked. With `--beside
+    unconverted`, the history is not ordered by series. `python -m bench.plants A 365 DIR` leaves such a cluster for
+    trials by hand. A built history differs from a real one in these ways:
+
+    - Its values repeat each day or more often. Only D and the four asked fields of one device have noise. The others
+      rise steadily, and are faster to decode. A hole gives each file its real size.
+    - Its pages have no checksums of their own, its files never have the full layout, and D's timestamps are not
+      compressed.
+    - B's newest two days have joined files, as in format 9.
+    - Its files are usually in the page cache.
+
+    The first long query after a start loads the indexes of the summaries, unless the node has done that by then.
+    """
     for plant in (A, B, C):
         if run.only in f"plant {plant.name}":
             _compare_ages(run, plant)
@@ -112,7 +139,10 @@ def loaded(run: Run) -> None:
 
 
 def steady(run: Run) -> None:
-    """Nodes with five years of plant B and 4 GB each take rows and dashboards for `--seconds`."""
+    """Nodes with five years of plant B and 4 GB each take rows and dashboards for `--seconds`.
+
+    It counts the elections. `RLIMIT_DATA` caps each node, which leaves out the page cache. See `age` for the plants.
+    """
     days = run.scaled(OLD_DAYS)
     for cluster in run.clusters:
         with built(cluster, B, days):

@@ -49,7 +49,10 @@ def _adds_up_to(total: int, answer: pa.Table) -> bool:
 
 
 def series(run: Run) -> None:
-    """Schema statements and last values, for 10,000 and 1,000,000 series with 10 in each device."""
+    """Schema statements and last values, for 10,000 and 1,000,000 series with 10 in each device.
+
+    Each device gets one row. The node then restarts, and the peak memory counts from there.
+    """
     for cluster in run.clusters:
         for count in (run.scaled(1_000, least=10), run.scaled(100_000, least=20)):
             devices = [f"root.many.d{number:06}" for number in range(count)]

@@ -18,7 +18,11 @@ DAY_MS = 24 * HOUR_MS
 
 
 def churn(run: Run) -> None:
-    """The last hour of 100 devices of 10 series, beside 2,000 and 20,000 devices without points."""
+    """The last hour of 100 devices of 10 series, beside 2,000 and 20,000 devices without points.
+
+    Each run has another time range. A row with "against" divides the time beside 20,000 expired devices by that beside
+    2,000. In a first run after a new device, the node lists all devices again.
+    """
     counts = run.scaled(2_000, least=10), run.scaled(20_000, least=100)
     for cluster in run.clusters:
         few, many = (_times_ms(run, cluster, count) for count in counts)

@@ -87,6 +87,9 @@ def cliffs(run: Run) -> None:
     """Lists of 20,000 devices, strings, GROUP BY TAGS and time-weighted aggregates, in CPU time of all processes.
 
     Several nodes spread each database, and keep two copies. So the node that is asked lacks a part of the devices.
+
+    A Python object or a plan for each device or string would dominate these queries. A figure is the median of five
+    runs, and every result is compared with DuckDB's.
     """
     cases = [case for case in CASES if run.only in case.name]
     tables = [table for table in _tables(run) if table.name in {"feeder", *(case.table for case in cases)}]

@@ -20,7 +20,11 @@ _FLAGS = ["--disable-gpu", "--disable-background-networking", "--disable-compone
 
 
 def console(run: Run) -> None:
-    """Chromium draws an hour and a year of each plant's fifth year. A chart that exceeds the default timeout fails."""
+    """Chromium draws an hour and a year of each plant's fifth year. A chart that exceeds the default timeout fails.
+
+    A figure is the time until the chart shows, with and without held values. The first chart follows a start. See `age`
+    for the plants.
+    """
     chromium = shutil.which("chromium") or shutil.which("google-chrome")
     if chromium is None:
         raise SystemExit("this workload needs chromium on the PATH")

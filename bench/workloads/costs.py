@@ -18,7 +18,12 @@ FLUSHES = 5
 
 
 def costs(run: Run) -> None:
-    """The CPU time of a single row, of `insertRecords` with repeated devices, and of FLUSH."""
+    """The CPU time of a single row, of `insertRecords` with repeated devices, and of FLUSH.
+
+    With `--beside python:PYTHON`, it compares two interpreters. `PYTHON` belongs to a virtual environment in which the
+    project is installed. The two alternate 40 times with the writes, and five times with the flushes. A request
+    includes its share of a flush.
+    """
     _requests(run, "a single row", writers.single_rows, ONE_POINT, 250)
     _requests(run, "repeated `insertRecords`", partial(writers.records, changing=False), BATCH, 50)
     for name, databases in (("1 database", 1), ("100 databases", 100)):

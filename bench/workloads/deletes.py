@@ -15,7 +15,11 @@ START_MS = BEGIN_MS // HOUR_MS * HOUR_MS
 
 
 def deletes(run: Run) -> None:
-    """Queries of 1,000 series before and after 100 DELETEs of one row each, in CPU time."""
+    """Queries of 1,000 series before and after 100 DELETEs of one row each, in CPU time.
+
+    A day of 100 devices is in files, and the deletions are not flushed. A figure is the best of six rounds, unless it
+    is that of the first. Only the first aggregate decodes the rows around each deletion.
+    """
     devices = run.scaled(100, least=2)
     names = [f"d{device:03}" for device in range(devices)]
     for cluster in run.clusters:

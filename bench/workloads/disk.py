@@ -138,7 +138,11 @@ class Readings(NamedTuple):
 
 
 def disk(run: Run) -> None:
-    """The bytes per point of each recipe in the guide, after the node has ordered its history."""
+    """The bytes per point of each recipe in the guide, after the node has ordered its history.
+
+    InfluxDB gets one fully compacted shard. ClickHouse gets one sorted part, and each of its columns counts with the
+    best of four codecs.
+    """
     days = run.scaled(DAYS, least=DAYS)
     cases = {f"{name}, bytes per point": Readings.of(RECIPES[name], days) for name in RECIPES if run.only in name}
     for system in run.systems:

@@ -38,7 +38,10 @@ class DrawnQuery(NamedTuple):
 
 
 def drawn(run: Run) -> None:
-    """Random queries over a day of 1,000 devices, and the ten that cost most for the cells that they read or return."""
+    """Random queries over a day of 1,000 devices, and the ten that cost most for the cells that they read or return.
+
+    It draws 80 queries for the data of `forms`. A query counts as at least 200,000 cells.
+    """
     every = fleet_values(run)
     for cluster in run.clusters:
         write_fleet(cluster, every)

@@ -37,7 +37,22 @@ class _Findings:
 
 
 def limits(run: Run) -> None:
-    """Requests that have once exhausted or stalled a node of 2 GB. Fails if one still does."""
+    """Requests that have once exhausted or stalled a node of 2 GB. Fails if one still does.
+
+    It also sends large ordinary batches that must still be accepted. `--only` takes a regular expression.
+
+    The node, its child processes and the commands all see a machine with 2 GB, whose free memory falls as they grow.
+    During each request and the flush after it, two more clients write single values, over Thrift and over HTTP. A
+    client repeats a request up to four times if it is told to try again, and closes a result after 200 MB. All
+    processes are killed at 2.5 GB, or after 150 s of CPU time. Each of these is a finding:
+
+    - A node, its children and the command together have more than 1.5 GB of resident memory.
+    - The node or its gateway uses more than 0.5 s of CPU time during one small write.
+    - There is an election, which needs `--nodes 3`.
+    - A connection is closed without a reason, there is an internal error, or a request never ends.
+    - A refusal takes more than 10 s of CPU time, except for a write that first fills the limit on series.
+    - Ten times the size takes more than 25 times the CPU time.
+    """
     findings = _Findings()
     for cluster in run.clusters:
         with small_bench(cluster) as bench:
@@ -54,7 +69,12 @@ def limits(run: Run) -> None:
 
 
 def extremes(run: Run) -> None:
-    """A search for more such requests, each extreme in one dimension. Fails if it finds one."""
+    """A search for more such requests, each extreme in one dimension. Fails if it finds one.
+
+    The method is that of `limits`. Each generated request is sent at about its usual size, at ten times that size, and
+    then four of those at once. `--seed` chooses the sizes and the values, and `--minutes` continues with new seeds for
+    that long.
+    """
     findings = _Findings()
     for cluster in run.clusters:
         with small_bench(cluster) as bench:

@@ -49,7 +49,10 @@ def fleet(run: Run) -> None:
 
 
 def halls(run: Run) -> None:
-    """SELECT LAST of one series and of all ten, of 10,000 devices in 100 halls, from files."""
+    """SELECT LAST of one series and of all ten, of 10,000 devices in 100 halls, from files.
+
+    A figure is the median of five runs, with a restart before each.
+    """
     devices = [f"root.plant.h{number % HALLS:02}.d{number:05}" for number in range(run.scaled(10_000, least=HALLS))]
     devices.sort()
     for cluster in run.clusters:

@@ -128,7 +128,10 @@ FORMS = {
 
 
 def forms(run: Run) -> None:
-    """The CPU time of many forms of ALIGN BY DEVICE, for a day of 1,000 devices with 10 series."""
+    """The CPU time of many forms of ALIGN BY DEVICE, for a day of 1,000 devices with 10 series.
+
+    Each device has 1,440 rows, in files. A figure is the best of three rounds, each with other fields.
+    """
     every = fleet_values(run)
     for cluster in run.clusters:
         write_fleet(cluster, every)

@@ -36,7 +36,12 @@ _COLLECTIONS = {
 
 
 def growth(run: Run) -> None:
-    """The cost of an item of line protocol, and of a plain write afterwards, with ten times the usual items."""
+    """The cost of an item of line protocol, and of a plain write afterwards, with ten times the usual items.
+
+    The items are tag values, measurements, tag keys, fields, databases or refused lines. An item should cost the same
+    at both sizes. Measurements with tags are the exception: each request that adds some makes every node hash all tag
+    keys again.
+    """
     for cluster in run.clusters:
         for name, collection in _COLLECTIONS.items():
             if run.only in name:

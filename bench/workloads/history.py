@@ -45,7 +45,11 @@ def _table(day: int, values: Values) -> pa.Table:
 
 
 def dense(run: Run) -> None:
-    """The cost of loading 36 days in order."""
+    """The cost of loading 36 days in order.
+
+    The plant has 100 devices with a row per minute. A row has six random walks with one or two decimals, two counters,
+    a state and a switch. The CPU time includes the proofs of flushes and compactions.
+    """
     days = run.scaled(36)
     points = days * DEVICES * MINUTES * FIELDS
     for cluster in run.clusters:
@@ -71,7 +75,11 @@ class Answers:
 
 
 def history(run: Run) -> None:
-    """First runs of queries over a year with 1 % late rows and a deleted day."""
+    """First runs of queries over a year with 1 % late rows and a deleted day.
+
+    The plant is that of `dense`, with 1,000 series. Half of the late rows overwrite others. DuckDB reads the remaining
+    points from Parquet files on one thread.
+    """
     days = run.scaled(365, least=4)
     short = max(4, days // 10)
     for cluster in run.clusters:

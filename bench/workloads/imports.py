@@ -34,7 +34,12 @@ class Cost(NamedTuple):
 
 
 def imports(run: Run) -> None:
-    """The CPU time, memory and temporary space for 20 million points, as an export of InfluxDB and as a narrow CSV."""
+    """The CPU time, memory and temporary space for 20 million points, as an export of InfluxDB and as a narrow CSV.
+
+    There are 100 devices with 10 random walks of two decimals, and a point every minute. InfluxDB's export has them
+    field by field, and ends with a correction. The narrow CSV has them tag by tag. The CPU time in all includes the
+    node, with its flush and compactions.
+    """
     rows = run.scaled(ROWS // SHARDS, least=2)
     points = DEVICES * FIELDS * SHARDS * rows
     for name, write in ("InfluxDB's export", write_export), ("narrow CSV", write_narrow):

@@ -66,7 +66,11 @@ class _Plant:
 
 
 def late_rows(run: Run) -> None:
-    """The refresh of a chart and a filter for rare values, before and after scattered late rows, in CPU time."""
+    """The refresh of a chart and a filter for rare values, before and after scattered late rows, in CPU time.
+
+    The chart has 24 devices, which get 12 and then 3,000 late rows. The first refresh after them is listed separately,
+    because it must compute their windows again. The other figures are medians.
+    """
     plants = [_Plant(cluster, run.scaled(72)) for cluster in run.clusters]
     measure = partial(_measure_in_turns, run, plants)
     measure("a new chart", _Plant.refresh_ms, rounds=1)

@@ -52,7 +52,10 @@ def _hourly_ms(cluster: Cluster, session: Session, values: np.ndarray, days: int
 
 
 def top(run: Run) -> None:
-    """The CPU time of `top_k` for a series of 18 million points, which must fit into memory."""
+    """The CPU time of `top_k` for a series of 18 million points, which must fit into memory.
+
+    `query_memory_limit_mb` is 1,024. The first query also meets cold caches.
+    """
     values = np.random.default_rng(4).normal(0, 1, run.scaled(POINTS)).round(6)
     times = BEGIN_MS + np.arange(len(values))
     order = np.argsort(-values, kind="stable")

@@ -41,7 +41,10 @@ client.loop_forever()
 
 
 def mqtt(run: Run) -> None:
-    """The subscriber empties a backlog of JSON messages with ten values each, beside a client that only counts them."""
+    """The subscriber empties a backlog of JSON messages with ten values each, beside a client that only counts them.
+
+    That client uses paho. It is a point of comparison, not an upper limit.
+    """
     count = run.scaled(200_000, least=2 * _PUBLISHED_AT_ONCE)
     for cluster in run.clusters:
         with Mosquitto(cluster.directory / "broker", next(unused_ports())) as broker:

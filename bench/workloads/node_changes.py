@@ -37,7 +37,16 @@ class _Cost(NamedTuple):
 
 
 def changes(run: Run) -> None:
-    """A node joins and one leaves, with a whole and then a spread database of 200 MB and of 2 GB, beside a writer."""
+    """A node joins and one leaves, with a whole and then a spread database of 200 MB and of 2 GB, beside a writer.
+
+    Three nodes get random values from 500 devices. A fourth node joins, and the header of the database is removed. Then
+    another node joins, the database is spread, and that node is removed. The figures are the bytes that all nodes write
+    for each change, with the compactions after it, and the longest wait of a write.
+
+    The partition that is being filled is merged once more after a removal. So the figure for a spread database needs
+    many partitions, which a small `--scale` does not give. A new node gets a random place on the ring, so it may or may
+    not join the group of a whole database.
+    """
     long_count = run.scaled(REQUESTS, least=HISTORY_FACTOR)
     for cluster in run.clusters:
         short_s = _with_history(run, cluster, "short history", long_count // HISTORY_FACTOR)

@@ -46,7 +46,16 @@ _BATCH_MS = 16 * DAY_MS
 
 
 def one_series(run: Run) -> None:
-    """The console's, the recipes' and a dashboard's questions about a year of plant A. `--only` chooses others."""
+    """The console's, the recipes' and a dashboard's questions about a year of plant A. `--only` chooses others.
+
+    See `age` for the plants. The newest two days are not ordered yet. A chart is all five statements that the console
+    sends for a line. Standard SQL includes its process. The node starts anew for each question, and a figure leaves out
+    the threads that check its files meanwhile. Plant E has short row groups, which make repeated queries more
+    expensive.
+
+    ClickHouse has only three fields of the asked device, ordered by time. It runs on one thread, without a server and
+    without restarts, and computes `increase` and held values by window functions.
+    """
     for plant in (A, B, C, D, E):
         # A built history consists of whole periods, and those of plant E last several days.
         period_days = max(1, plant.period_ms // DAY_MS)
@@ -63,7 +72,11 @@ def one_series(run: Run) -> None:
 
 
 def one_tag(run: Run) -> None:
-    """A past year of one tag of a wide device and of a sparse one, against that tag in a database of its own."""
+    """A past year of one tag of a wide device and of a sparse one, against that tag in a database of its own.
+
+    The plants are B and D (see `age`), and all their files are ordered. So the figures leave out the newest days of a
+    running plant D, up to 32, which cost far more.
+    """
     days = run.scaled(YEAR_DAYS)
     for plant in (B, D):
         names = [name for name in OF_ONE_TAG if run.only in _case(plant, name)]

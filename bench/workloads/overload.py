@@ -40,7 +40,12 @@ Work = Callable[[Session], None]
 
 
 def overload(run: Run) -> None:
-    """Wide queries, slow queries and long INSERTs from 32 connections beside single rows, and twenty large tablets."""
+    """Wide queries, slow queries and long INSERTs from 32 connections beside single rows, and twenty large tablets.
+
+    Each statement is repeated for 30 seconds. A wide query computes the standard deviations of 8,000 series, a slow one
+    takes several seconds alone, and a long INSERT has 2,500 rows. Each tablet has 44 MB, and goes to a node with the
+    settings for a machine of 2 GB.
+    """
     cases = {
         "wide queries": _wide_queries,
         "slow queries": _slow_queries,

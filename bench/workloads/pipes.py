@@ -35,7 +35,18 @@ _ROWS_AT_ONCE = 2_000
 
 
 def pipe(run: Run) -> None:
-    """A pipe for 100 devices with 10 random walks of two decimals each: its bytes, CPU time, memory and lag."""
+    """A pipe for 100 devices with 10 random walks of two decimals each: its bytes, CPU time, memory and lag.
+
+    - Catching up: the pipe sends a backlog with a row every 10 s. The CPU time is that of both nodes and the sender,
+      with the sender's start and the centre's flush.
+    - Bytes: a live pipe sends new rows every 10 s. A relay counts both directions, without TLS and TCP headers.
+    - Lag: the time from the edge's acknowledgement of a row until the centre has it. Each device writes a row per
+      second. The slow link has 64 kbit/s and a round trip of 2 s.
+    - Cost at the edge: one client writes as fast as it can, with and without a pipe. All processes share the machine,
+      so this figure varies widely by elapsed time, and is steady by the edge's CPU time.
+
+    `--verify` of the pipe checks each case.
+    """
     cases = {"catching up": _catch_up, "late logger": _late_logger, "live": _live, "write rate": _write_rate}
     for edge in run.clusters:
         centre = Cluster(edge.directory.with_name(f"centre-of-{edge.directory.name}"), 1)

@@ -120,7 +120,12 @@ def _least_cpu(run: Run, cases: list[Case]) -> None:
 
 
 def dashboard(run: Run) -> None:
-    """The time until IoTDB's Python client has a DataFrame, for repeated queries."""
+    """The time until IoTDB's Python client has a DataFrame, for repeated queries.
+
+    The data is a day of 100 devices with 10 fields, sampled every 10 seconds. A figure is a median, and caches are
+    warm. Start IoTDB empty for each run: a reused one is faster with the small queries, and slower with the hourly
+    means.
+    """
     # Not into the environment, where the client's package `tests` would hide ours.
     packages = str(run.systems[0].directory.with_name("client"))
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps"]

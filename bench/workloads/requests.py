@@ -52,7 +52,12 @@ _CLIENTS = {"1 client": 1, "32 clients": 32}
 
 
 def requests(run: Run) -> None:
-    """One row in each request: `insert`, `insertRecord` and line protocol, with 1 and with 32 clients."""
+    """One row in each request: `insert`, `insertRecord` and line protocol, with 1 and with 32 clients.
+
+    A row has three values, each client has one device, and Thrift calls go through thriftpy2's client. A figure is the
+    CPU time of all server processes for a request, with its share of the flush at the end. The systems alternate eight
+    times for each figure. InfluxDB and etcd have no command for a flush, so their time may lack that work.
+    """
     cases = [
         Case(f"{call}, {name}", write, clients) for call, write in _CALLS.items() for name, clients in _CLIENTS.items()
     ]
@@ -60,7 +65,10 @@ def requests(run: Run) -> None:
 
 
 def forwarded_requests(run: Run) -> None:
-    """One row in each request, at the leader of three nodes and through a follower."""
+    """One row in each request, at the leader of three nodes and through a follower.
+
+    The method is that of `requests`.
+    """
     cases = [
         Case(f"{call} {route}, {name}", _CALLS[call], clients, is_forwarded)
         for call in ("`insert`", "`insertRecord`")
@@ -71,7 +79,11 @@ def forwarded_requests(run: Run) -> None:
 
 
 def sensor_fleets(run: Run) -> None:
-    """20,000 devices that each send their own rows over TLS, and a fleet that outgrows the prepared writes."""
+    """20,000 devices that each send their own rows over TLS, and a fleet that outgrows the prepared writes.
+
+    The method is that of `requests`. The plant gets a new device every second. The fleet has 100,000 devices, so no
+    measured request finds a prepared write.
+    """
     plant, oversized, warm_up = map(run.scaled, (PLANT_DEVICES, OVERSIZED_DEVICES, OVERSIZED_WARM_UP))
     for call, write in _CALLS.items():
         cases = [

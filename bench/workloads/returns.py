@@ -34,7 +34,16 @@ WAIT_S = 3_600
 
 
 def returns(run: Run) -> None:
-    """A node returns by the cheaper way. With 200 MB and with 2 GB, it gets a copy, a repair, and serves a backup."""
+    """A node returns by the cheaper way. With 200 MB and with 2 GB, it gets a copy, a repair, and serves a backup.
+
+    Three nodes get random values, with `log_keep_mb` 1. A follower is killed, misses 48 MB, and starts again. Then its
+    oldest file is damaged, and it starts once more. The figures are the bytes that it writes until it has caught up.
+    Last comes a backup, and after another 48 MB a second one while the source of the first is off. The figures depend
+    on the partitions concerned, which have up to 220 MB, and not on the length of the history.
+
+    `--only sensor` writes about 120 MB of random walks. A follower misses 10 million new points, a late point for each
+    device and minute, or both. The figures are the MB that it receives by the log and by a copy.
+    """
     long_count = run.scaled(REQUESTS, least=HISTORY_FACTOR)
     missed = run.scaled(MISSED_REQUESTS, least=3)
     for cluster in run.clusters:

@@ -161,7 +161,11 @@ _CASES = (
 
 
 def screens(run: Run) -> None:
-    """Dashboards in standard SQL under live writes: CPU time of all processes, and waits. Answers must be equal."""
+    """Dashboards in standard SQL under live writes: CPU time of all processes, and waits. Answers must be equal.
+
+    This is "A plant's day" in docs/performance.md, and `--scale` shortens its week. Run it in an environment without
+    pandas and dateutil, as the package has none: pyarrow takes other paths with them. `make bench` makes one.
+    """
     all_works = [Works(system) for system in run.systems]
     for cluster in run.clusters:
         cluster.restart(empty=True, with_gateways=True)

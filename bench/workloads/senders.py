@@ -101,7 +101,14 @@ _Clients = Mapping[System, Sequence[Iterator[None]]]
 
 
 def senders(run: Run) -> None:
-    """CPU time of all processes for the requests of Telegraf, PLCs, small sensors and changing records."""
+    """CPU time of all processes for the requests of Telegraf, PLCs, small sensors and changing records.
+
+    The systems alternate twenty times in each case. A figure includes four flushes and the merges after them, and
+    leaves out what a system uses while it is idle. The points of lines and tablets are then read back and compared, and
+    the CPU time of that read is a figure, too. A small `--scale` gives the flushes a larger share.
+
+    `--beside floor` adds a bare program that only receives, syncs and stores the requests of one client.
+    """
     for system in run.systems:
         if isinstance(system, Cluster):
             system.restart(empty=True, with_gateways=True)

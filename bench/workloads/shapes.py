@@ -36,7 +36,21 @@ Costs = Mapping[str, Cost | None]
 
 
 def shapes(run: Run) -> None:
-    """Memory and CPU time of all work that holds rows, for seven shapes at a usual size and at ten times that."""
+    """Memory and CPU time of all work that holds rows, for seven shapes at a usual size and at ten times that.
+
+    `--only "json usual"` chooses one run. Two runs go on at a time, and all take half an hour on two slow cores. The
+    nodes have the defaults and the reserve of a machine with 2 GB (`bench/shapes/small_node.py`). Their jobs run one at
+    a time, and without pauses. A short history gets shorter partitions, so that it is ordered.
+
+    A figure is the greatest growth of a node's anonymous memory, or the whole peak of a command, in samples 25 ms
+    apart. Read caches that fill meanwhile count, too, and so does a long write during which a job begins. A continuous
+    query and each command but `backup` are stopped after three times `--seconds`. They then have no CPU time, and their
+    later peaks are missed.
+
+    A line `GROWS` marks work whose memory, or CPU time per point, is more than 1.3 times as large with the longer
+    history. Work also gets that mark if the usual history fills neither its buffers nor the read cache. To tell that
+    from growth without a bound, repeat the run with `--scale 3`.
+    """
     for like in run.clusters:
         like.stop()
         with ProcessPoolExecutor(LIVES_AT_ONCE, get_context("spawn")) as processes:
@@ -121,7 +135,11 @@ class _Killer:
 
 
 def small_machines(run: Run) -> None:
-    """Three nodes take all shapes into one database, order it, serve a backup, and change. None may pass 1.5 GB."""
+    """Three nodes take all shapes into one database, order it, serve a backup, and change. None may pass 1.5 GB.
+
+    They get twice the usual history of `shapes`, with usual partitions and concurrent jobs. The run also fails if a job
+    gives way, or if a point differs on any node.
+    """
     steps = {shape: run.scaled(2 * shape.usual_steps, least=8) for shape in SHAPES}
     for like in run.clusters:
         like.stop()

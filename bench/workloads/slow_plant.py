@@ -26,7 +26,11 @@ _POLL_S = 0.5
 
 
 def slow_plant(run: Run) -> None:
-    """A pipe, a continuous query and an export on 32 days of plant E, on tiles against the files before ordering."""
+    """A pipe, a continuous query and an export on 32 days of plant E, on tiles against the files before ordering.
+
+    See `age` for the plant. The read cache of a machine with 2 GB does not hold one time range of all devices, so a
+    pipe there decodes that range again for each piece.
+    """
     plant = replace(E, devices=run.scaled(E.devices, _LEAST_DEVICES), is_noisy=True)
     names = [name for name in READERS if run.only in name]
     for cluster in run.clusters:

@@ -36,7 +36,10 @@ QUESTIONS = {
 
 
 def small_answers(run: Run) -> None:
-    """Small answers in standard SQL, with 6 days of history and with 60, in CPU time of all processes."""
+    """Small answers in standard SQL, with 6 days of history and with 60, in CPU time of all processes.
+
+    There are 100 devices with three fields and a row per minute, in files. A figure is the best of five rounds.
+    """
     device_count = run.scaled(100)
     rows = _history(device_count)
     short_count = len(rows) * SHORT_DAYS // LONG_DAYS

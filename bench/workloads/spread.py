@@ -66,7 +66,17 @@ _CASES = {
 
 
 def scaling(run: Run) -> None:
-    """The CPU time of the busiest node for the same 1,000 rows to one database, in clusters of different sizes."""
+    """The CPU time of the busiest node for the same 1,000 rows to one database, in clusters of different sizes.
+
+    The database has 4,000 devices and three replicas. If each node has a machine of its own, the busiest node limits
+    the write rate. Each cluster gets the same requests, first with its default number of data groups, and then with a
+    group for each node. Eight direct sessions send tables of 12,000 rows, or 24 clients each send tablets or
+    `insertRecords` of 1,000 rows to one fixed node.
+
+    This only estimates what six machines would do. Nodes that share two cores wait for each other, and the figures
+    include the heartbeats that they send meanwhile. Runs differ by a quarter and more. A row "without idle time"
+    subtracts the CPU time that an idle node uses in the same period.
+    """
     # The clusters take turns, and only one runs at a time. The heartbeats of all would overload a small machine.
     for cluster in run.clusters:
         cluster.stop()
@@ -127,7 +137,11 @@ def _add_ratios(run: Run, name: str, used_ms: Mapping[Cluster, float]) -> None:
 
 
 def spread(run: Run) -> None:
-    """The bytes of each node for one database. The cluster of three nodes then grows and shrinks."""
+    """The bytes of each node for one database. The cluster of three nodes then grows and shrinks.
+
+    It measures how long it takes to spread the database over six nodes, and then to remove one, while 16 clients write
+    single rows. With three replicas, a node's even share of the database is 0.5 on six nodes, and 0.6 on five.
+    """
     each_count = _RECORDS._replace(load=SPREAD_REQUESTS).requests_of_each(run)
     for cluster in run.clusters:
         _load(cluster, _connect(cluster, _RECORDS, each_count), each_count)

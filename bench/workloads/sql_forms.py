@@ -103,7 +103,12 @@ _QUESTIONS = (
 
 
 def sql_forms(run: Run) -> None:
-    """Many forms of standard SQL, with 3 days of history and with 30, in CPU time of all processes."""
+    """Many forms of standard SQL, with 3 days of history and with 30, in CPU time of all processes.
+
+    There are 20 devices with two fields and a row every 20 seconds, in files, and two small tables. Sixty of the
+    queries are random, and DuckDB checks each answer. All but the three means need only rows of the last two days, so a
+    ratio above 1 shows wasted work. A figure is the best of four rounds, or of two for a random query.
+    """
     rows = _history(run.scaled(20))
     older_count = len(rows) * (LONG_DAYS - SHORT_DAYS) // LONG_DAYS
     drawn = _random_queries(run.scaled(RANDOM_COUNT))

@@ -22,7 +22,11 @@ Question = Callable[[Cluster, str, np.ndarray, int], float]
 
 
 def strings(run: Run) -> None:
-    """Small queries of a string against those of a number, and one event among many, in CPU time of all processes."""
+    """Small queries of a string against those of a number, and one event among many, in CPU time of all processes.
+
+    There are 20 devices with 200,000 rows each, in files. A row has a number, and a string with one of two values. Two
+    more devices hold logs of different events. A figure is the best of six rounds.
+    """
     rows = run.scaled(200_000, least=100)
     random = np.random.default_rng(80)
     fields = {

@@ -14,7 +14,10 @@ ROUNDS = 10
 
 
 def ttl(run: Run) -> None:
-    """The CPU time of queries of 5,000 devices with a TTL, without and with one exception."""
+    """The CPU time of queries of 5,000 devices with a TTL, without and with one exception.
+
+    The TTL is 30 days, and the exception keeps its points for ever. A figure is the mean of ten runs.
+    """
     devices = run.scaled(5_000, 2)
     # No point is near the TTL's border, so none expires during the run.
     times = time.time_ns() // 1_000_000 - DAY_MS // 2 - DAY_MS * np.arange(DAYS)[::-1]

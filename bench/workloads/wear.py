@@ -29,7 +29,10 @@ LOADS = {"5,000 points a request": (1, 8_000), "100,000 points a request": (20, 
 
 
 def late(run: Run) -> None:
-    """The bytes that hourly flushes and their compactions write, beside a device with a wrong clock."""
+    """The bytes that hourly flushes and their compactions write, beside a device with a wrong clock.
+
+    It loads ten days of 100 devices with a row per minute, and then writes and flushes twelve more hours one by one.
+    """
     hours = run.scaled(12)
     for cluster in run.clusters:
         for case in (ON_TIME, LATE_DEVICE, FUTURE_ROW):
@@ -56,7 +59,11 @@ def _bytes_of_hours(cluster: Cluster, case: str, hours: int) -> int:
 
 
 def long_load(run: Run) -> None:
-    """The CPU time of all nodes for a long load, with its flushes, its merges and their proofs."""
+    """The CPU time of all nodes for a long load, with its flushes, its merges and their proofs.
+
+    It loads 500 devices with ten noisy fields. `--beside release:9`, which has no proofs, gives an upper bound of their
+    cost.
+    """
     devices = range(5 * DEVICES)
     for case, (seconds, requests) in LOADS.items():
         for cluster in run.clusters:
@@ -81,7 +88,11 @@ def _insert(cluster: Cluster, devices: range, times: ArrayLike) -> int:
 
 
 def wear(run: Run) -> None:
-    """The bytes that reach the device for a row a second. Use --dir with a file system that nothing else writes to."""
+    """The bytes that reach the device for a row a second. Use --dir with a file system that nothing else writes to.
+
+    It writes for ten minutes. Each sync writes a block of 4 kB. Every five seconds, ext4 adds three blocks to record
+    the log's modification time. The mount option `lazytime` avoids those.
+    """
     seconds = run.scaled(600, least=3)
     warm_up = 50
     for cluster in run.clusters:

@@ -30,7 +30,12 @@ class Day(NamedTuple):
 
 
 def weighted(run: Run) -> None:
-    """The CPU time of hourly time-weighted means of 1,000 series for a day."""
+    """The CPU time of hourly time-weighted means of 1,000 series for a day.
+
+    The timestamps are irregular, and 10 seconds apart on average. The points do not fit into the cache, so each run
+    decodes them. The first run follows a restart. DuckDB reads Parquet files on one thread, and uses the window
+    function `lead`.
+    """
     for shape in (Shape(run.scaled(100), NAMES), Shape(run.scaled(100 * FIELDS), NAMES[:1])):
         day, case = _day(shape), f"{shape.devices:,} devices with {len(shape.names)} series"
         means = np.stack(list(_means(day)))

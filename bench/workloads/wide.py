@@ -14,7 +14,10 @@ ROUNDS = 6
 
 
 def wide(run: Run) -> None:
-    """A device with 5,000 random walks against one with 500: after a flush, and after four flushes were merged."""
+    """A device with 5,000 random walks against one with 500: after a flush, and after four flushes were merged.
+
+    Each flush has 1,000 rows, and the node has the settings for a machine of 2 GB.
+    """
     for cluster in run.clusters:
         narrow_bytes, wide_bytes = (_measure(run, cluster, run.scaled(count)) for count in (NARROW, WIDE))
         for stage in narrow_bytes:

@@ -44,7 +44,11 @@ def records(run: Run) -> None:
 
 
 def lines(run: Run) -> None:
-    """Line protocol for 1,000 devices that change with each request."""
+    """Line protocol for 1,000 devices that change with each request.
+
+    Each request has a random 1,000 of 4,000 devices. Each measurement has its own fields, in one order, and half of
+    them are integers. No line has a string or a backslash, or lacks a timestamp, which would make parsing slower.
+    """
     for name, count in (("1 measurement", 1), ("50 measurements", 50)):
         _rates(run, name, {Protocol.LINES: partial(writers.lines, measurements=count)})
     if run.only in (case := "meta log entries for 1,000 known measurements"):
@@ -70,7 +74,10 @@ def repeated(run: Run) -> None:
 
 
 def rows(run: Run) -> None:
-    """One row in each request."""
+    """One row in each request.
+
+    A row has one value. It is sent to the leader of its database, or through one node that forwards it.
+    """
     single = {Protocol.V2020: writers.single_rows}
     for clients in (1, 32):
         _rates(run, "single rows", single, clients, size=ONE_POINT)
