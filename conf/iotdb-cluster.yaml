@@ -295,8 +295,8 @@ replica_num: 1
 # GB of memory.
 #read_cache_mb: 512
 
-# Maximum memory for the names and tags of series. Beyond that, new series are refused. The default is lower
-# with less than 64 GB of memory.
+# Maximum memory for the names and tags of series, and for tables without time. Beyond that, new ones are
+# refused. The default is lower with less than 64 GB of memory.
 #series_memory_limit_mb: 16384
 
 # New points are written to files after this time, and at a stop if they are few. 0: only when memory is full.

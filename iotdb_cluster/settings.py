@@ -500,8 +500,8 @@ class Settings:
     )
     series_memory_limit_mb: int = STORAGE.setting(
         16_384,
-        "Maximum memory for the names and tags of series. Beyond that, new series are refused. The default is lower "
-        "with less than 64 GB of memory.",
+        "Maximum memory for the names and tags of series, and for tables without time. Beyond that, new ones are "
+        "refused. The default is lower with less than 64 GB of memory.",
         _between(1, 1_048_576),
     )
     flush_interval_s: int = STORAGE.setting(

@@ -715,6 +715,14 @@ service ClientExtension extends rpc.TSIService {
   ScanAnswer queryDevices(1: i64 sessionId, 2: binary scan, 3: bool forCollisions)
 
   /**
+   * From format 14 on: tables without time, and views. The requests and the response are the records of
+   * protocol/payloads/relations.py. Each call may be repeated.
+   */
+  binary findRelations(1: i64 sessionId, 2: binary request)
+  void storeRelation(1: i64 sessionId, 2: binary request)
+  void dropRelation(1: i64 sessionId, 2: binary request)
+
+  /**
    * From format 6 on, for the sender of a pipe. Each one may be repeated. docs/internals/pipes.md says what they do, and
    * docs/internals/wire/payloads.md has the bytes.
    */
@@ -729,8 +737,9 @@ service ClientExtension extends rpc.TSIService {
   /**
    * For backup, restore and publish. Each one may be repeated. services/backups.py says who may call them.
    * `bucket` and `groupLimit` are for spread databases, and may be absent.
+   * Without `withRows`, which may be absent too, the state lacks the rows of the tables without time.
    */
-  CatalogAnswer backupCatalog(1: i64 sessionId)
+  CatalogAnswer backupCatalog(1: i64 sessionId, 2: bool withRows)
   OfferAnswer backupOffer(1: i64 sessionId, 2: string database, 3: i32 preferredNode, 4: i32 bucket, 5: bool isPaged)
   /** Since format 9. Passes a request of `listPeriods` on to the node of an offer. */
   binary backupPeriods(1: i64 sessionId, 2: i32 node, 3: binary request)

@@ -218,7 +218,8 @@ def restore(
     It never overwrites a database or changes a user. After an interruption, repeat the command. Without --database,
     it also adds the users, roles and continuous queries that the cluster lacks.
 
-    With --merge, it writes only series and points, into databases that may be in use. That undoes a wrong DELETE.
+    With --merge, it adds the series, points, tables and views that a database lacks, even if that is in use. That
+    undoes a wrong DELETE or DROP TABLE.
     """
     from iotdb_cluster.apps.backup.archive import open_archive
     from iotdb_cluster.apps.backup.backups import without_unreadable
@@ -301,6 +302,8 @@ def _merge(command: MergeCommand, hold: Hold, bar: ProgressBar, *, is_dry_run: b
             "some points do not fit their series. To get them, "
             "restore beside the database with --as and without --merge"
         )
+    if command.refusals:
+        raise CommandRefused("\n  ".join(["tables or views are missing:", *command.refusals]))
 
 
 def _restore(
@@ -313,6 +316,10 @@ def _restore(
     if is_whole_backup:
         restorer.restore_accounts()
         restorer.restore_rules(with_ttl=with_ttl)
+    if restorer.refusals:
+        raise CommandRefused(
+            "\n  ".join(["the restore has finished, but tables or views are missing:", *restorer.refusals])
+        )
 
 
 def _mention_last_copies(archive: Archive, chosen: BackupGeneration, paths: Sequence[str], bar: ProgressBar) -> None:

@@ -6,6 +6,7 @@ from time import time_ns
 from iotdb_cluster.apps.backup.archive import Archive, BackupGeneration, number_of
 from iotdb_cluster.apps.backup.merges import MergeCounts, MergeOptions, Merger, check_tag_keys, chosen_series
 from iotdb_cluster.apps.backup.restores import check_precision
+from iotdb_cluster.apps.backup.saved_relations import RelationCopier, chosen_relations
 from iotdb_cluster.apps.copying.calls import ClusterCalls, state_of
 from iotdb_cluster.apps.copying.live_database import LiveDatabase
 from iotdb_cluster.cli.options import say
@@ -16,6 +17,7 @@ from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.types.messages.wording import plural
 from iotdb_cluster.types.paths import check_database, is_prefix
 from iotdb_cluster.types.patterns import BELOW
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 SERIES_NAMED_MAX = 20
 
@@ -43,8 +45,14 @@ class MergeCommand:
         check_precision(generation, self._state)
         self._check_patterns()
         self._chosen = {path: chosen_series(generation, path, options.patterns) for path in targets}
+        # A table has no times, so a merge of a time range leaves it alone.
+        has_span = options.span != (LEAST_TIME, GREATEST_TIME)
+        self._relations = {
+            path: [] if has_span else chosen_relations(generation.state, path, options.patterns) for path in targets
+        }
+        self._copier = RelationCopier(calls)
         if options.patterns:
-            self._chosen = {path: series for path, series in self._chosen.items() if series}
+            self._chosen = {path: series for path, series in self._chosen.items() if series or self._relations[path]}
         for path, devices in self._chosen.items():
             live = self._live[path]
             check_database(live.path)
@@ -53,9 +61,18 @@ class MergeCommand:
                 raise CommandRefused(refusal.message)
             check_tag_keys(generation, path, devices, live)
 
+    @property
+    def refusals(self) -> list[str]:
+        """A sentence for each table or view that the cluster has refused."""
+        return self._copier.refusals
+
     def _check_patterns(self) -> None:
+        generation = self._generation
         for pattern in self._options.patterns:
-            if not any(chosen_series(self._generation, path, [pattern]) for path in self._live):
+            if not any(
+                chosen_series(generation, path, [pattern]) or chosen_relations(generation.state, path, [pattern])
+                for path in self._live
+            ):
                 raise CommandRefused(
                     f"--path {pattern.path} matches no series of {', '.join(self._live)} in generation "
                     f"{number_of(self._generation.name)}. It takes whole paths of series: all series below a device "
@@ -75,7 +92,13 @@ class MergeCommand:
             expiry = self._expiry()
             counts = Merger(self._archive, self._generation, path, chosen, live, expiry, self._options, bar).run()
             bar.stop()
-            say("\n  ".join([*self._lines(live.path, counts), *self._notes(path)]))
+            of_relations = self._copier.merge(
+                self._relations[path],
+                live.path,
+                overwrites=self._options.overwrites,
+                is_dry_run=self._options.is_dry_run,
+            )
+            say("\n  ".join([*self._lines(live.path, counts), *of_relations, *self._notes(path)]))
             is_complete &= not counts.unfit
         if self._options.is_dry_run:
             say("This was a dry run: nothing has changed.")

@@ -81,6 +81,7 @@ def _plan_lines(renaming: Renaming) -> Iterator[str]:
     from iotdb_cluster.apps.rename.path_moves import PathMove, pattern_text
     from iotdb_cluster.apps.rename.retention import ttl_text
     from iotdb_cluster.sql.names import current_path_text
+    from iotdb_cluster.types.relations import full_name
 
     plan = renaming.plan
     yield f"Rename {pattern_text(plan.old)} to {pattern_text(plan.new)}:"
@@ -110,6 +111,12 @@ def _plan_lines(renaming: Renaming) -> Iterator[str]:
                 if pair.needs_widening
             ]
         )
+    yield from _first_lines(
+        [
+            f"  move the {one.kind.noun} {one.full_name} to {full_name(plan.heir_of(one.database), one.name)}"
+            for one in plan.relations
+        ]
+    )
     for path in plan.old_databases:
         yield f"  drop the emptied database {current_path_text(path)}"
     yield from _first_lines([f"Note: {note}" for note in plan.notes])

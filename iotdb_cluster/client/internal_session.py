@@ -9,6 +9,7 @@ import numpy as np
 from iotdb_cluster.client.base_session import BaseSession
 from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.client.calls.job_calls import report_job
+from iotdb_cluster.client.calls.relation_calls import RelationCalls
 from iotdb_cluster.client.calls.row_calls import check_all_written
 from iotdb_cluster.client.connections.failover import Failover
 from iotdb_cluster.client.connections.logins import Login
@@ -115,6 +116,18 @@ class InternalSession(BaseSession):
         return routes
 
     # -- calls ---------------------------------------------------------------------------------------------------------
+
+    @property
+    def relations(self) -> RelationCalls:
+        """The calls for tables without time, and for views."""
+
+        def call(method: str, request: bytes) -> Any:
+            def attempt(login: Login, timeout_ms: int) -> Any:
+                return login.client.call(method, (login.session_id, request), timeout_ms)
+
+            return self._logins.failover_for().run(attempt, repeatable=True)
+
+        return RelationCalls(call)
 
     def tag_keys(self, path: str = ROOT, keys: Sequence[str] = ()) -> dict[str, list[tuple[str, ...]]]:
         """Return the tag keys that name the levels of device paths, by the path above those devices.

@@ -82,6 +82,8 @@ class EntryKind(IntEnum):
     """Meta log: a new node takes its place on the ring, and the members that it replaces begin to leave."""
     RENAME = 47
     """Meta log: a step of a rename, or of a DELETE that meets one."""
+    RELATION = 48
+    """Meta log: a view or a piece of a table without time is stored, or one of them is dropped."""
     PLAN_3 = 67
     """Data group's log: a plan of format 3. The number of a plan's kind is 64 plus its format."""
     PLAN_4 = 68
@@ -138,6 +140,7 @@ FIRST_FORMATS: Mapping[int, int] = {
     EntryKind.HISTORY_ORDER: FORMAT_10,
     EntryKind.TAKEOVER: FORMAT_11,
     EntryKind.RENAME: FORMAT_14,
+    EntryKind.RELATION: FORMAT_14,
 }
 """The first format that has each kind of entry. The kinds that are not listed exist from format 2 on."""
 

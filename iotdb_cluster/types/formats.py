@@ -97,6 +97,7 @@ class Feature(Enum):
     FULL_FILES = FORMAT_14, "data files whose columns can have no empty cells"
 
     RECORDED_RENAMES = FORMAT_14, "renames"
+    RELATIONS = FORMAT_14, "tables without time, and views,"
 
     REFILLS_BY_SERIES = FORMAT_14, "losses of continuous queries that a merge withdraws series by series"
     DOUBTFUL_STEPS = FORMAT_14, "losses of continuous queries about the doubtful steps of counters"

@@ -6,7 +6,7 @@ with its final value only. So a call may be repeated, or arrive late, and so may
 
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import accumulate
 
@@ -14,6 +14,7 @@ import numpy as np
 
 from iotdb_cluster.apps.backup.archive import Archive, BackupGeneration, number_of
 from iotdb_cluster.apps.backup.parts import BackupPart, expired_times, incomplete_records
+from iotdb_cluster.apps.backup.saved_relations import RelationCopier, chosen_relations
 from iotdb_cluster.apps.backup.saved_rows import renamed_path, runs_in, saved_rows
 from iotdb_cluster.apps.copying.calls import Calls, state_of
 from iotdb_cluster.apps.copying.progress import Progress
@@ -54,6 +55,8 @@ class Restorer:
 
     A run stops when a later run has taken over the restore, because the database may have been dropped in between.
     """
+    refusals: list[str] = field(default_factory=list)
+    """A sentence for each table or view that the cluster has refused. Its database is restored without it."""
 
     def check(self) -> list[str]:
         """Return the databases that still have to be restored.
@@ -154,6 +157,10 @@ class Restorer:
                 send([plan])
             points += rows.points
             self.progress.advance(len(rows))
+        copier = RelationCopier(self.calls)
+        for relation in chosen_relations(saved, path):
+            copier.store(relation, target, replaces=True)
+        self.refusals.extend(copier.refusals)
         tag_keys = TagKeys(
             tuple((renamed(each), keys) for each, keys in saved.tag_keys.entries if is_prefix(path, each))
         )

@@ -114,7 +114,7 @@ class RunningCluster:
     def __init__(self, calls: Calls, preferred: Mapping[int, int]) -> None:
         self._calls = calls
         self.preferred = dict(preferred)
-        self.state = state_of(calls)
+        self.state = state_of(calls, with_rows=True)
         self._offers: list[_Offer] = []
         """The current offers of files.
 
@@ -150,7 +150,7 @@ class RunningCluster:
             progress.say("series were renamed meanwhile, so all databases are read again")
             self.close()
             self._calls.pause(RENAME_WAIT_S)
-            self.state = state_of(self._calls)
+            self.state = state_of(self._calls, with_rows=True)
             self._doubtful = set()
         raise CommandRefused(
             "series were renamed again and again while the databases were read, so some of their points would be "

@@ -31,7 +31,7 @@ class ClusterCalls:
 
     def __init__(self, addresses: Sequence[tuple[str, int]], account: Account) -> None:
         self.logins = Logins(addresses, account, CALL_TIMEOUT_MS, direct=False, limits_only_silence=True)
-        others = map(parse_address, self.call("backupCatalog").nodes)
+        others = map(parse_address, self.call("backupCatalog", None).nodes)
         self.close()
         nodes = list(dict.fromkeys([*addresses, *others]))
         self.logins = Logins(nodes, account, CALL_TIMEOUT_MS, direct=True, limits_only_silence=True)
@@ -49,9 +49,12 @@ class ClusterCalls:
         self.logins.close()
 
 
-def state_of(calls: Calls) -> MetaState:
-    """Fetch the meta state of a running cluster. Raises `Unsupported` if its format is too old."""
-    state = decode_state(calls.call("backupCatalog").state)
+def state_of(calls: Calls, *, with_rows: bool = False) -> MetaState:
+    """Fetch the meta state of a running cluster. Raises `Unsupported` if its format is too old.
+
+    Its tables without time have their rows only `with_rows`.
+    """
+    state = decode_state(calls.call("backupCatalog", with_rows).state)
     if state.format < MINIMUM_FORMAT:
         raise node_too_old(f"the cluster has format {state.format}, so it can only be backed up with --from-dir")
     return state

@@ -12,6 +12,7 @@ from iotdb_cluster.apps.rename.results import QueryResults
 from iotdb_cluster.apps.rename.retention import TtlPlan
 from iotdb_cluster.apps.rename.stages import SeriesPair, Stage, is_label, paths_down_to, roots_of
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys, TagKeys
+from iotdb_cluster.cluster.metagroup.relations import name_clash_text
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.sql.names import current_path_text, name_text
 from iotdb_cluster.types.paths import (
@@ -24,6 +25,7 @@ from iotdb_cluster.types.paths import (
     split_series,
 )
 from iotdb_cluster.types.patterns import BELOW, overlap
+from iotdb_cluster.types.relations import Relation
 from iotdb_cluster.types.schema import ALIAS, ATTRIBUTE, TAG, DataType, TimeseriesSchema
 
 _LEVELS_ABOVE_TAGS = 3
@@ -76,6 +78,7 @@ class RenamePlan:
         self.notes += self._notes_on_written_parts(written)
         self.refusals += [*self._refusals_of_series(moved), *ttls.refusals, *results.refusals, *access.refusals]
         self.refusals += [*islice(_refusals_of_units(raw), _EXAMPLES_MAX)]
+        self.refusals += self._refusals_of_relations()
         for writer in results.writers_of(self._moves[0]):
             self.refusals.append(
                 f"the continuous query {writer} writes to {pattern_text(old)}, and would create it again. Rename "
@@ -101,6 +104,23 @@ class RenamePlan:
     def database_of(self, path: str) -> str:
         """Return the database that has a path, or that the rename creates for it."""
         return self.state.database_of(path) or next(each for each in self.new_databases if is_prefix(each, path))
+
+    def heir_of(self, database: str) -> str:
+        """Return the database that gets the tables without time and the views of one of the `old_databases`."""
+        return self.database_of(self._renamed(database) or database)
+
+    @property
+    def relations(self) -> list[Relation]:
+        """The tables without time and the views that follow their databases."""
+        return [stored.relation for path in self.old_databases for stored in self.state.relations.of(path).stored]
+
+    def _refusals_of_relations(self) -> Iterator[str]:
+        arriving: set[tuple[str, str]] = set()
+        for relation in self.relations:
+            heir = self.heir_of(relation.database)
+            if (heir, relation.name) in arriving or self.state.relations.of(heir).find(relation.name):
+                yield name_clash_text(relation, heir)
+            arriving.add((heir, relation.name))
 
     @property
     def new_roots(self) -> dict[str, list[str]]:

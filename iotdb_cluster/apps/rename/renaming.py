@@ -305,7 +305,7 @@ class Renaming:
             self._calls.step(RenameRequest(RenameAction.RECOMPUTE, database))
         for database in plan.old_databases:
             try:
-                self._calls.step(RenameRequest(RenameAction.DROP, database))
+                self._calls.step(RenameRequest(RenameAction.DROP, database, heir=plan.heir_of(database)))
             except WrittenMeanwhile as refusal:
                 raise self._still_written(str(refusal)) from refusal
         state, gone = self._calls.state(), set(deleted)

@@ -22,6 +22,7 @@ from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
 from iotdb_cluster.cluster.metagroup.membership.replacements import ReplacementStep
 from iotdb_cluster.cluster.metagroup.membership.takeovers import Takeover
 from iotdb_cluster.cluster.metagroup.membership.zones import NodeZone
+from iotdb_cluster.cluster.metagroup.relations import RelationChange, read_relation_change
 from iotdb_cluster.cluster.metagroup.renames import RenameChange, read_rename_change
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.incarnations import named_incarnations
@@ -140,6 +141,7 @@ MetaChange = (
     | JobStep
     | PipeStep
     | RenameChange
+    | RelationChange
     | TimeBase
     | HistoryOrder
     | DatabasePlan
@@ -216,5 +218,7 @@ def decode_change(kind: int, body: bytes) -> MetaChange | None:
             return read_all(partial(read_record, Takeover), "TAKEOVER", body)
         case EntryKind.RENAME:
             return read_all(read_rename_change, "RENAME", body)
+        case EntryKind.RELATION:
+            return read_all(read_relation_change, "RELATION", body)
         case _:
             raise MalformedInput(f"the meta group has no entry of kind {kind}")

@@ -1,5 +1,6 @@
 """The member of the meta group on this node."""
 
+from bisect import bisect_left
 from collections.abc import Sequence
 from functools import partial
 from typing import Protocol
@@ -27,11 +28,15 @@ from iotdb_cluster.pending import Pending
 from iotdb_cluster.storage.logstore.snapshots import MetaSnapshotFile
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, EntryId, LogIndex, Node
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan, PlanKind, SetStorageGroupPlan, SetTtlPlan
 from iotdb_cluster.types.ttl_rules import check_rule
 
 log = structlog.get_logger()
+
+QUICK_SNAPSHOT_BYTES = MIB
+"""Up to this size of the tables without time, a snapshot is saved in a turn. A larger one would delay heartbeats."""
 
 
 class LeaderTooNew(ChangeRunning):
@@ -81,6 +86,7 @@ class MetaGroupMember(RaftMember):
         self._heard_commit: LogIndex = 0
         self._leads_since_ms: int | None = None
         self._last_image: tuple[EntryId, bytes] | None = None
+        self._is_saving = False
 
     @property
     def is_up_to_date(self) -> bool:
@@ -200,12 +206,42 @@ class MetaGroupMember(RaftMember):
         await self.wait_applied(index, deadline)
 
     def after_turn(self, now_ms: int) -> None:
-        """Compact the log if it is long, after saving a snapshot of the whole state, which is small."""
-        settings = self.context.settings
-        if len(self.raft.log) <= settings.log_memory_entries or self.applied.index <= self.raft.log.snapshot.index:
+        """Compact the log if it is long or large, after saving a snapshot of the whole state."""
+        if self._is_saving or (upto := self._compaction_point()) is None:
             return
-        self.save_snapshot()
-        upto = self.applied.index - settings.log_memory_entries // 2
+        if self.state.relations.size_bytes <= QUICK_SNAPSHOT_BYTES:
+            self.save_snapshot()
+            self._compact(upto)
+            return
+        image = self._applied_image()
+
+        def save() -> None:
+            self._file.save(image.last, encode_image(image))
+            self.context.runtime.call_soon(partial(self._compact, upto))
+
+        self._is_saving = True
+        self.context.submit(save, is_urgent=True)
+
+    def _compaction_point(self) -> LogIndex | None:
+        """Return the index up to which the log is to be compacted, or None if it is within its limits.
+
+        Half of what the limits allow stays, so that a follower that lags a little needs no snapshot.
+        """
+        settings, entries, applied = self.context.settings, self.raft.log, self.applied.index
+        first, most_bytes = entries.snapshot.index, settings.log_memory_mb * MIB
+
+        def applied_bytes_behind(index: LogIndex) -> int:
+            return entries.bytes_behind(index) - entries.bytes_behind(applied)
+
+        if applied <= first:
+            return None
+        if len(entries) <= settings.log_memory_entries and applied_bytes_behind(first) <= most_bytes:
+            return None
+        dropped = bisect_left(range(first, applied), -(most_bytes // 2), key=lambda at: -applied_bytes_behind(at))
+        return max(first + dropped, applied - settings.log_memory_entries // 2)
+
+    def _compact(self, upto: LogIndex) -> None:
+        self._is_saving = False
         self.step(Compact(max(upto, self.raft.log.snapshot.index)))
 
     def save_snapshot(self) -> None:
@@ -252,10 +288,13 @@ class MetaGroupMember(RaftMember):
         It is cached, because the compaction of the log and the transfers to new nodes use the same bytes.
         """
         if self._last_image is None or self._last_image[0] != self.applied:
-            membership = self.raft.log.membership_at(self.applied.index)
-            assert membership is not None, "a member that has applied an entry has a membership"
-            self._last_image = self.applied, encode_image(MetaImage(self.applied, membership, self.state))
+            self._last_image = self.applied, encode_image(self._applied_image())
         return self._last_image[1]
+
+    def _applied_image(self) -> MetaImage:
+        membership = self.raft.log.membership_at(self.applied.index)
+        assert membership is not None, "a member that has applied an entry has a membership"
+        return MetaImage(self.applied, membership, self.state)
 
 
 _OWN_KINDS = frozenset(
@@ -281,6 +320,7 @@ _OWN_KINDS = frozenset(
         EntryKind.HISTORY_ORDER,
         EntryKind.TAG_KEY_CHANGES,
         EntryKind.RENAME,
+        EntryKind.RELATION,
     }
 )
 

@@ -23,6 +23,7 @@ from iotdb_cluster.cluster.metagroup.entries import HistoryOrder
 from iotdb_cluster.cluster.metagroup.jobs import Jobs
 from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap, read_precision
 from iotdb_cluster.cluster.metagroup.membership.zones import Zones
+from iotdb_cluster.cluster.metagroup.relations import Relations
 from iotdb_cluster.cluster.metagroup.renames import Renames
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import MalformedInput, UnknownVersion
@@ -70,6 +71,7 @@ NAMED_DELETES_SECTION = "named deletes"
 TIME_BASE_SECTION = "time base"
 RENAMES_SECTION = "renames"
 NEWCOMERS_SECTION = "newcomers"
+RELATIONS_SECTION = "relations"
 
 _POSITION = struct.Struct(">qq")
 
@@ -133,6 +135,7 @@ def encode_state(state: MetaState) -> bytes:
         MOVED_BUCKETS_SECTION: bool(state.moved_buckets) and encode_slots(state.moved_buckets),
         TAG_KEYS_SECTION: bool(state.tag_keys.entries) and state.tag_keys.encode(),
         RENAMES_SECTION: state.renames != Renames() and encode_record(state.renames),
+        RELATIONS_SECTION: state.relations != Relations() and encode_record(state.relations),
         PRECISION_SECTION: state.precision is not Precision.MS and text(state.precision),
     }
     parts = [
@@ -217,6 +220,8 @@ def _with_section(state: MetaState, name: str, data: bytes) -> MetaState:
         return replace(state, orders_earlier_history=read_all(partial(read_record, HistoryOrder), name, data).is_wanted)
     if name == RENAMES_SECTION:
         return replace(state, renames=read_all(partial(read_record, Renames), name, data))
+    if name == RELATIONS_SECTION:
+        return replace(state, relations=read_all(partial(read_record, Relations), name, data))
     if name == TAG_KEYS_SECTION:
         return replace(state, tag_keys=TagKeys.decode(data))
     if name == PRECISION_SECTION and state.bootstrap is not None:

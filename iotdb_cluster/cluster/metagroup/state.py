@@ -76,6 +76,13 @@ from iotdb_cluster.cluster.metagroup.membership.moves import after_intent, after
 from iotdb_cluster.cluster.metagroup.membership.replacements import ReplacementStep
 from iotdb_cluster.cluster.metagroup.membership.takeovers import Takeover, is_awaiting_takeover
 from iotdb_cluster.cluster.metagroup.membership.zones import NodeZone, Zones
+from iotdb_cluster.cluster.metagroup.relations import (
+    DatabaseRelations,
+    DatabaseRenamed,
+    PieceStored,
+    RelationChange,
+    Relations,
+)
 from iotdb_cluster.cluster.metagroup.renames import RenameChange, Renames
 from iotdb_cluster.errors import (
     ChangeRunning,
@@ -127,6 +134,9 @@ from iotdb_cluster.types.replacements import Replacements
 Outcome = RequestError | None
 """The result of applying an entry: None for a success, or else the error that every replica reports."""
 
+RELATION_COPIES = 2
+"""How often a node has a table without time in its memory: in the state, and in the log or in a snapshot."""
+
 
 @dataclass(frozen=True)
 class MetaState:
@@ -157,6 +167,7 @@ class MetaState:
     jobs: Jobs = field(default_factory=Jobs)
     pipes: Pipes = field(default_factory=Pipes)
     renames: Renames = field(default_factory=Renames)
+    relations: Relations = field(default_factory=Relations)
     zones: Zones = field(default_factory=Zones)
     replacements: Replacements = field(default_factory=Replacements)
     newcomers: frozenset[NodeId] = frozenset()
@@ -309,6 +320,15 @@ class MetaState:
             last += 1
         return self.databases[first:last]
 
+    def visible_relations(self, database: str) -> DatabaseRelations:
+        """Return the tables without time and the views of a database. One that is being restored shows none yet."""
+        return self.relations.of(database) if self.database_of(database) == database else DatabaseRelations(database)
+
+    @property
+    def memory_bytes(self) -> int:
+        """The memory of the tag keys, tables and views, which counts against `series_memory_limit_mb` on every node."""
+        return self.tag_keys.size_bytes + RELATION_COPIES * self.relations.size_bytes
+
     def is_read(self, database: str) -> bool:
         """Return True if a continuous query or a pipe reads the database."""
         return bool(self.continuous_queries.readers_of(database) or self.pipes.readers_of(database))
@@ -403,6 +423,8 @@ class MetaState:
             self.require(Feature.RECORDED_RENAMES)
             pipes = self.pipes.with_renames(self.renames.pairs_deleted_after(change))
             return replace(self, renames=self.renames.after(change), pipes=pipes)
+        if isinstance(change, RelationChange):
+            return self._after_relation_change(change, index)
         match change:
             case AccountChange():
                 return replace(self, accounts=self.accounts.after(change))
@@ -491,6 +513,25 @@ class MetaState:
                 return replace(self, jobs=self.jobs.after_report(change))
             case JobDropped(key):
                 return replace(self, jobs=self.jobs.without(key))
+
+    def _after_relation_change(self, change: RelationChange, index: LogIndex) -> MetaState:
+        self.require(Feature.RELATIONS)
+        if isinstance(change, DatabaseRenamed):
+            return self._after_rename(change, index)
+        if not isinstance(change, PieceStored):
+            return replace(self, relations=self.relations.after_drop(change, index))
+        database = change.request.relation.database
+        if self.incarnation_of(database) != change.incarnation:
+            raise RequestError(f"the database {database} was dropped meanwhile, so nothing was stored")
+        return replace(self, relations=self.relations.after_piece(change, index))
+
+    def _after_rename(self, change: DatabaseRenamed, index: LogIndex) -> MetaState:
+        relations = self.relations
+        if self.incarnation_of(change.database) == change.incarnation and relations.of(change.database).stored:
+            if change.heir not in self.databases:
+                raise MetadataRefused(f"{change.heir} is not a database")
+            relations = relations.after_move(change.database, change.heir, index)
+        return replace(self, relations=relations)._after_drop(Dropped(change.database, change.incarnation))
 
     def _after_query_step(self, change: ContinuousQueryStep) -> MetaState:
         match change:
@@ -754,6 +795,7 @@ class MetaState:
             continuous_queries=self.continuous_queries.without(path),
             placement=self.placement.without(path),
             tag_keys=self.tag_keys.without(path),
+            relations=self.relations.without_database(path),
             renames=self.renames.without_database(path),
         )
 

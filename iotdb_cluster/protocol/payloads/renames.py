@@ -64,6 +64,8 @@ class RenameRequest:
     """The revision of the rename (`cluster/metagroup/renames.py`) under which the command has read the points."""
     query: Annotated[str, 20] = ""
     schemas: Annotated[bytes, 21] = b""
+    heir: Annotated[str, 30] = ""
+    """For DROP, the database that gets the tables without time and the views."""
 
 
 @dataclass(frozen=True)

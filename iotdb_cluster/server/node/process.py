@@ -50,6 +50,7 @@ from iotdb_cluster.server.services.devices import DeviceService
 from iotdb_cluster.server.services.methods import client_service, current_client_service, data_service, meta_service
 from iotdb_cluster.server.services.peers.trust import accepts_empty_secret
 from iotdb_cluster.server.services.pipes import PipeService
+from iotdb_cluster.server.services.relations import RelationService
 from iotdb_cluster.server.services.v2020.client import ClientService
 from iotdb_cluster.server.services.v2020.row_batches import node_codec
 from iotdb_cluster.server.services.watched_changes import WatchedChangeService
@@ -221,6 +222,7 @@ class NodeProcess:
             WatchedChangeService(parts),
             DeviceService(clients),
             PipeService(clients),
+            RelationService(parts),
         )
         current = current_codec(codec.limits)
         dialects = {

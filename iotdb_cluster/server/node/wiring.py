@@ -62,7 +62,7 @@ class Controllers:
     ) -> None:
         shared = context, cluster, groups
         self.gate = FormatGate(cluster)
-        series_room = SeriesRoom(context, lambda: series_bytes(groups, cluster.state.tag_keys))
+        series_room = SeriesRoom(context, lambda: series_bytes(groups, cluster.state))
         context.room_on_all_nodes = lambda: series_room.allowance(node.identifier for node in cluster.state.nodes)
         self.other_clusters = OtherClusters(context, cluster, introductions)
         self.copies = CopyController(*shared, offered_files, moves or MoveSettings())

@@ -13,6 +13,7 @@ from iotdb_cluster.cluster.metagroup.databases.placement import SPREAD_MAX_COUNT
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys, TagKeyChanges, encode_path_keys, entry_bytes
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import RulesAdded
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan, plan_of
+from iotdb_cluster.cluster.metagroup.relations import DatabaseRenamed, relation_payload
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
@@ -155,12 +156,16 @@ class Databases:
         await self._cluster.catch_up(deadline)
         await self.drop_incarnations(_incarnations_to_drop(self._cluster.ready_state(), databases), deadline)
 
-    async def drop_incarnations(self, dropped: Sequence[Dropped], deadline: Deadline) -> None:
-        """Like `drop`, but a database that was created at one of these paths later on stays."""
+    async def drop_incarnations(self, dropped: Sequence[Dropped], deadline: Deadline, heir: str = "") -> None:
+        """Like `drop`, but a database that was created at one of these paths later on stays.
+
+        After a rename, `heir` is the database that gets their tables without time and their views.
+        """
         queries = self._cluster.ready_state().continuous_queries.queries
         if any(query.watches(each.database) for query in queries for each in dropped):
             await self.record_expiry(deadline)
-        await self._to_meta_group([each.plan() for each in dropped], deadline)
+        plans = [plan_of(relation_payload(DatabaseRenamed(*each, heir))) if heir else each.plan() for each in dropped]
+        await self._to_meta_group(plans, deadline)
         await self._wait_for_purges(dropped, deadline)
 
     async def _wait_for_purges(self, dropped: Sequence[Dropped], deadline: Deadline) -> None:

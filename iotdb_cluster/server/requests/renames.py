@@ -61,6 +61,7 @@ from iotdb_cluster.types.plans import (
     WatchStep,
     open_database_plan,
 )
+from iotdb_cluster.types.relations import RelationExists
 from iotdb_cluster.types.spans import ALL_TIMES
 from iotdb_cluster.types.ttl_rules import expired_for
 from iotdb_cluster.types.write_rules import RESULT_WRITES
@@ -246,9 +247,12 @@ class RenameStep:
             await watch.end()
             raise
         sealed = Dropped(database, watch.incarnation or OLD_INCARNATION)
+        deadline = self._node.context.write_deadline()
         try:
-            await self._writes.databases.drop_incarnations([sealed], self._node.context.write_deadline())
+            await self._writes.databases.drop_incarnations([sealed], deadline, heir=self._request.heir)
         except RequestError as error:
+            if error.code == RelationExists.code:
+                await watch.end()
             if error.code == MetadataRefused.code:
                 raise ChangeRunning(f"{database} was dropped meanwhile") from error
             raise

@@ -79,10 +79,11 @@ class BackupService:
             permissions.require_backup()
         return Deadline.after(self._context.clock, self._context.settings.connection_time_out_ms)
 
-    async def catalog(self, session_id: int, session: Session) -> structs.CatalogAnswer:
+    async def catalog(self, session_id: int, with_rows: bool | None, session: Session) -> structs.CatalogAnswer:
         """Return the state of the meta group for a backup, with everything that was acknowledged before this call.
 
-        The main account's password hash is left out, unless the caller is that account.
+        The main account's password hash is left out, unless the caller is that account. The rows of tables without
+        time are sent only `with_rows`, because commands ask for the state again and again.
         """
         cluster, deadline = self._node.cluster, self._admitted(session)
         await cluster.catch_up(deadline)
@@ -90,6 +91,7 @@ class BackupService:
         if not Permissions(self._node, session).is_unlimited:
             # With this hash, the user could guess the main account's password offline. No restore needs it.
             state = replace(state, accounts=replace(state.accounts, main_secret=""))
+        state = replace(state, relations=state.relations.for_copies(with_rows=bool(with_rows)))
         ports = [(node.ip, self._context.address_book.client_port_of(node.identifier)) for node in state.nodes]
         nodes = [address_text((ip, port)) for ip, port in ports if port is not None]
         return structs.CatalogAnswer(state=encode_state(state), nodes=nodes)

@@ -14,7 +14,7 @@ _OF_THE_SESSION = ("closeSession", "getTimeZone", "setTimeZone", "closeOperation
 _READS = (
     "executeRawDataQuery", "executeLastDataQuery", "executeAggregationQuery", "executeFastLastDataQueryForOneDevice",
     "executeFastLastDataQueryForOnePrefixPath", "fetchMetadata", "tagKeys", "schemaVersion", "listDevices",
-    "queryDevices", "mayMaintain",
+    "queryDevices", "mayMaintain", "findRelations",
 )  # fmt: skip
 _PARTS_OF_WRITES = ("claimTagKeys", "findRecordings", "reportMoves", "reportRefusal")
 _OF_PIPES = ("pipeView", "pipeStep", "pipeSchema", "pipeTallies", "pipeSeries", "pipeRows", "pipeRemovals")

@@ -1,6 +1,7 @@
 """The snapshot file of the meta group, always replaced as a whole."""
 
 import struct
+import threading
 import zlib
 from dataclasses import dataclass
 
@@ -34,12 +35,18 @@ class MetaSnapshotFile:
         self._disk = disk
         self._path = path
         self._must_exist = False
+        self._lock = threading.Lock()
+        self._saved_index = 0
 
     def save(self, last: EntryId, data: bytes) -> None:
+        """Replace the file, unless a newer snapshot was saved meanwhile. Any thread may call this method."""
         fields = _HEADER.pack(_MAGIC, FORMAT_VERSION, last.term, last.index, len(data), 0)[:-4]
         checksum = zlib.crc32(data, zlib.crc32(fields))
-        self._disk.write_durably(self._path, b"".join((fields, checksum.to_bytes(4, "big"), data)))
-        self._must_exist = True
+        with self._lock:
+            if last.index >= self._saved_index:
+                self._disk.write_durably(self._path, b"".join((fields, checksum.to_bytes(4, "big"), data)))
+                self._saved_index = last.index
+                self._must_exist = True
 
     def load(self) -> StoredSnapshot | None:
         if not may_exist(self._disk, self._path):

@@ -448,7 +448,8 @@ NO_WAY_FOR_SLIPS = {
         ({CURRENT}|{V2020})(openSession|closeSession|requestStatementId|[gs]etTimeZone|getProperties|setStorageGroup
             |create(Multi|Aligned)?Timeseries|test\w+|fetchResults(V2)?|fetchMetadata|(close|cancel)Operation
             |\w+SchemaTemplate|executeFastLastDataQuery\w+|report|health|hasDefaultPassword|reportRefusal|mayMaintain
-            |reportMoves|reportJob|tagKeys|claimTagKeys|claimUnits|findRecordings|schemaVersion|listDevices)
+            |reportMoves|reportJob|tagKeys|claimTagKeys|claimUnits|findRecordings|schemaVersion|listDevices
+            |findRelations|storeRelation|dropRelation)
         | GET\ /(ping|livez.*|readyz.*|health|metrics|metrics/series|settings|grafana/v1/login)
         | GET\ /api/(login|cluster|tree|search)
         | POST\ /(api/v2/query|grafana/v1/node|rest/v./fastLastQuery|api/sql/split) | \w+\ /rest/table/.*

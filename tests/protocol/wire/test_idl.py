@@ -152,6 +152,7 @@ def test_the_extension_adds_to_the_client_port_what_a_client_may_do_without() ->
     for_devices = {"schemaVersion", "listDevices", "queryDevices"}
     for_backups = {"backupCatalog", "backupOffer", "backupRead", "backupStep", "restorePlans", "mergeSchema"}
     for_backups |= {"backupPeriods", "relayDispute", "renameStep"}
+    for_relations = {"findRelations", "storeRelation", "dropRelation"}
     for_pipes = {"pipeView", "pipeStep", "pipeSchema", "pipeTallies", "pipeSeries", "pipeRows", "pipeRemovals"}
     assert {
         "report",
@@ -168,6 +169,7 @@ def test_the_extension_adds_to_the_client_port_what_a_client_may_do_without() ->
         "claimUnits",
         "findRecordings",
         *for_devices,
+        *for_relations,
         *for_backups,
         *for_pipes,
     } == set(described_service(EXTENSION.ClientExtension)["methods"])
@@ -182,6 +184,7 @@ def test_a_header_is_the_only_argument_that_may_be_absent() -> None:
         if not field.required
     }
     later = {"isPaged", "bucket", "groupLimit", "code", "digest", "committed", "condition", "leftMs"}
+    later |= {"withRows", "forCollisions"}
     assert {"header", *later} == optional
 
 

@@ -23,6 +23,7 @@ from iotdb_cluster.server.services.backups import BackupService
 from iotdb_cluster.server.services.devices import DeviceService
 from iotdb_cluster.server.services.methods import client_service, data_service, meta_service
 from iotdb_cluster.server.services.pipes import PipeService
+from iotdb_cluster.server.services.relations import RelationService
 from iotdb_cluster.server.services.v2020.client import ClientService
 from iotdb_cluster.server.services.watched_changes import WatchedChangeService
 from iotdb_cluster.settings import Settings
@@ -213,6 +214,7 @@ class Process:
             WatchedChangeService(parts),
             DeviceService(clients),
             PipeService(clients),
+            RelationService(parts),
         )
         services = {
             settings.local_meta_port: meta_service(parts),

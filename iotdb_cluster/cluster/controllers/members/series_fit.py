@@ -119,7 +119,7 @@ class SeriesFit:
         return needed_bytes if has_large_step and needed_bytes > TOLERATED_SHARE * self._limits[me] else 0
 
     def _total(self, sizes: Iterable[int | None]) -> int:
-        return sum(filter(None, sizes)) + self._cluster.state.tag_keys.size_bytes
+        return sum(filter(None, sizes)) + self._cluster.state.memory_bytes
 
     def _bytes_of(self, roster: Roster, header: NodeId) -> int | None:
         """Return the memory that a group's series take, or None until its leader has reported it.

@@ -103,7 +103,7 @@ def node_report(
         cut_off_from=reachability.cut_off_from,
         links=_link_reports(reachability, members, now_ms),
         disk=reachability.disk.report(now_ms),
-        series=series_report(groups, context.settings, state.tag_keys),
+        series=series_report(groups, context.settings, state),
         needed_series_bytes=reachability.series_fit.own_needed_bytes,
         kept_log_bytes=sum(member.log_keeper.archive.size_bytes for member in groups),
         failed_compactions=(*_failed_compactions(groups, now_ms), *_paused_jobs(context, groups, now_ms)),

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
+from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.storage.timeseries.schema.crowds import Crowd
@@ -14,12 +15,12 @@ from iotdb_cluster.types.status.report import CrowdedPath, HiddenAlias, Sample, 
 _MOST_PATHS = 3
 
 
-def series_bytes(groups: DataGroups, tag_keys: TagKeys) -> int:
-    """Return the memory of a node's series and tag keys, which counts against `series_memory_limit_mb`."""
-    return sum([member.store.schema.series_bytes for member in groups]) + tag_keys.size_bytes
+def series_bytes(groups: DataGroups, state: MetaState) -> int:
+    """Return the memory of a node's series, tag keys and tables, which counts against `series_memory_limit_mb`."""
+    return sum([member.store.schema.series_bytes for member in groups]) + state.memory_bytes
 
 
-def series_report(groups: DataGroups, settings: Settings, tag_keys: TagKeys) -> SeriesReport:
+def series_report(groups: DataGroups, settings: Settings, state: MetaState) -> SeriesReport:
     stores = [member.store for member in groups]
     by_path: dict[str, Crowd] = {}
     for crowd in [crowd for store in stores for crowd in store.schema.crowds()]:
@@ -31,9 +32,9 @@ def series_report(groups: DataGroups, settings: Settings, tag_keys: TagKeys) -> 
     hidden = sorted([each for store in stores for each in store.schema.hidden_aliases(_MOST_PATHS)])[:_MOST_PATHS]
     return SeriesReport(
         count=sum([store.schema.series_count for store in stores]),
-        size_bytes=series_bytes(groups, tag_keys),
+        size_bytes=series_bytes(groups, state),
         limit_bytes=settings.series_memory_limit_mb * MIB,
-        crowded_paths=tuple([_crowded_path(crowd, tag_keys) for crowd in largest]),
+        crowded_paths=tuple([_crowded_path(crowd, state.tag_keys) for crowd in largest]),
         hidden_aliases=tuple([_hidden_alias(*each) for each in hidden]),
     )
 

@@ -44,7 +44,8 @@ class SchemaVersions(NamedTuple):
     own: int
     """The hash that ignores other databases in the data groups of this node, but not in those of other nodes.
 
-    So it changes less often than `common`, and may differ between nodes.
+    So it changes less often than `common`, and may differ between nodes. It also changes with the tables without time
+    and the views of the matching databases.
     """
 
 
@@ -98,6 +99,7 @@ async def schema_versions(finder: RouteFinder, pattern: str, grants: ReadGrants 
             for member, version in zip(map(finder.members.find, groups), versions, strict=True)
             for path, _ in databases
         ]
+        own_versions += filter(None, [state.relations.of(path).changed_at for path, _ in databases])
 
         def hash_with(numbers: Sequence[int]) -> int:
             places = None if grants is None else sorted(grants.places)
