@@ -40,8 +40,8 @@ class _Login:
     password: str = field(repr=False)
     zone: str
 
-    def session(self, opened: ExitStack, *, is_needed: bool) -> InternalSession | None:
-        """Log in. If no node responds, return None unless the session `is_needed`."""
+    def session(self, opened: ExitStack, *, is_needed: bool, without_it: str) -> InternalSession | None:
+        """Log in. If no node responds and no session `is_needed`, say what is assumed `without_it`, and return None."""
         from iotdb_cluster.cli.target import logged_in
 
         try:
@@ -61,7 +61,7 @@ class _Login:
         except CommandRefused as error:
             if is_needed or not isinstance(error.__cause__, Unreachable):
                 raise
-            complain("no node answers, so this assumes that no series exists and that times are milliseconds")
+            complain(f"no node answers, so this assumes that {without_it}")
             return None
 
     def unit_session(self, opened: ExitStack) -> InternalSession:
@@ -82,6 +82,8 @@ def _option(metavar: str, text: str, *names: str) -> Any:
 def import_(
     files: Annotated[list[Path], typer.Argument(metavar="FILE...", help="Files, directories of Parquet files, or -.")],
     prefix: Annotated[str, _option("PATH", "The device of the columns, or the path above the devices.")] = "",
+    table: Annotated[str, _option("DATABASE.NAME", "Store the file as a table without time, not as points.")] = "",
+    replace: Annotated[bool, typer.Option("--replace", help="Exchange the --table if it exists.")] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Print the layout and write nothing.")] = False,
     time_column: Annotated[Texts, _option("COLUMN", "The time; repeat it for a date and a time of day.")] = None,
     time_format: Annotated[
@@ -136,6 +138,7 @@ def import_(
     \b
     iotdb-cluster import press.csv --prefix root.plant.press --dry-run
     iotdb-cluster import historian.zip --prefix root.plant --device-column Tag
+    iotdb-cluster import machines.xlsx --table plant.machines --replace
     """
     if sys.platform == "win32":
         files = [file for pattern in files for file in _matching_files(pattern)]
@@ -164,8 +167,15 @@ def import_(
             keep_all=keep_all,
             same_units=same_units,
             guard=guard,
+            table=table,
+            replace=replace,
         )
         login = _Login(node, user, password, zone_named(time_zone))
+        if table:
+            given = {"--bad-rows": bad_rows, "--resume": resume, "--verify": verify, "--overwrite": overwrite}
+            flags = [flag for flag, value in given.items() if value]
+            _import_table(files, options, login, flags, int(max_unpacked * GIB), dry_run=dry_run)
+            return
         _import(
             files,
             options,
@@ -177,6 +187,49 @@ def import_(
             compares=verify,
             overwrite=overwrite,
         )
+
+
+def _import_table(
+    files: list[Path],
+    options: ImportOptions,
+    login: _Login,
+    flags_for_points: list[str],
+    unpacked_max_bytes: int,
+    *,
+    dry_run: bool,
+) -> None:
+    from iotdb_cluster.apps.import_export.importer.lists.list_import import not_for_tables, read_list
+    from iotdb_cluster.apps.import_export.importer.sources.containers import STANDARD_INPUT
+    from iotdb_cluster.cli.import_report import describe_list, show_progress
+    from iotdb_cluster.cli.progress_bar import ProgressBar
+
+    if flags_for_points:
+        raise not_for_tables(flags_for_points[0])
+    if len(files) > 1:
+        raise CommandRefused(f"--table takes one file, not {len(files)}: import each into a table of its own")
+    with ExitStack() as opened:
+        session = login.session(opened, is_needed=not dry_run, without_it="no table exists")
+        bar = opened.enter_context(ProgressBar())
+        job = read_list(
+            "standard input" if files[0] == STANDARD_INPUT else str(files[0]),
+            files[0],
+            options,
+            login.zone,
+            is_zone_known=bool(options.time_zone) or machine_zone().is_known,
+            on_progress=partial(show_progress, bar, "reading"),
+            unpacked_max_bytes=unpacked_max_bytes,
+        )
+        bar.stop()
+        try:
+            if job.refusal is not None:
+                raise job.refusal
+            if session is not None:
+                job.check(session.relations)
+        finally:
+            for line in describe_list(job.layout):
+                print(line, file=sys.stdout if dry_run else sys.stderr)
+        if session is not None and not dry_run:
+            print(counted(job.store(session.relations), "row"))
 
 
 def _import(
@@ -206,7 +259,9 @@ def _import(
         _check_bad_rows(bad_rows, files)
     can_resume = all(file != STANDARD_INPUT and (file.is_file() or file.is_dir()) for file in files)
     with resumable("import", state_path(files[0])), ExitStack() as opened:
-        session = login.session(opened, is_needed=not dry_run)
+        session = login.session(
+            opened, is_needed=not dry_run, without_it="no series exists and that times are milliseconds"
+        )
         unit_session = None if session is None else login.unit_session(opened)
         bar = opened.enter_context(ProgressBar())
         on_progress = partial(show_progress, bar, "comparing" if compares or dry_run else "writing")

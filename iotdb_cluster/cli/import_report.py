@@ -43,6 +43,17 @@ def describe(layouts: Sequence[Layout]) -> Iterator[str]:
         yield from (printable(f"  {line}") for line in [*details, *(f"note: {note}" for note in layout.notes)])
 
 
+def describe_list(layout: Layout) -> Iterator[str]:
+    """Yield lines that describe a file for a table without time, unless it was refused before its types were known."""
+    if not layout.column_types:
+        return
+    yield printable(f"{layout.file}: {layout.rows:,} {plural(layout.rows, 'row')} for the table {layout.table}")
+    lines = [_format(layout), *_types(layout), *[f"times in {layout.time_zone}"] * layout.has_local_times]
+    lines += [f"skipped: {_quoted(layout.skip_columns)}"] if layout.skip_columns else []
+    for line in [*lines, *_preview(layout), *(f"note: {note}" for note in layout.notes)]:
+        yield printable(f"  {line}")
+
+
 def describe_verdict(verdict: Verdict) -> Iterator[str]:
     yield from verdict.examples
     total = verdict.equal + verdict.missing + verdict.different + verdict.rounded + verdict.expired
@@ -52,15 +63,19 @@ def describe_verdict(verdict: Verdict) -> Iterator[str]:
     yield f"{total:,} {plural(total, 'point')}: {counts}{rounded}{expired}"
 
 
-def _form(layout: Layout) -> Iterator[str]:
+def _format(layout: Layout) -> str:
     parts = [layout.format, layout.member and f"'{layout.member}'"]
     if layout.form and layout.separator:
         separator = _SEPARATORS.get(layout.separator, repr(layout.separator))
-        parts += [layout.encoding, f"separated by {separator}", f"decimal mark '{layout.decimal}'"]
+        parts += [layout.encoding, f"separated by {separator}", layout.decimal and f"decimal mark '{layout.decimal}'"]
         parts += [f"form {layout.form}"] if layout.form != PLAIN else []
     if layout.header_line and layout.data_line > layout.header_line:
         parts += [f"names in line {layout.header_line}", f"data from line {layout.data_line}"]
-    yield ", ".join(filter(None, parts))
+    return ", ".join(filter(None, parts))
+
+
+def _form(layout: Layout) -> Iterator[str]:
+    yield _format(layout)
     times = [_quoted(layout.time_columns), layout.time_format and f"format {layout.time_format}"]
     if layout.start_time:
         times.append(f"since {layout.start_time}")

@@ -21,6 +21,7 @@ from iotdb_cluster.apps.gateway.console.import_task import OUT_OF_MEMORY, Event,
 from iotdb_cluster.apps.import_export.importer.forecast import check_effects
 from iotdb_cluster.apps.import_export.importer.importer import open_import
 from iotdb_cluster.apps.import_export.importer.layout import ImportOptions
+from iotdb_cluster.apps.import_export.importer.lists.list_import import read_list
 from iotdb_cluster.apps.import_export.importer.loader import load
 from iotdb_cluster.apps.import_export.importer.parts import Progress
 from iotdb_cluster.client.connections.cluster_secrets import tls_flags
@@ -108,36 +109,59 @@ def _outcome_of(task: ImportTask) -> Event:
     The outcome has the `layouts` that were detected, and either an `error` or, unless this is a dry run, the `result`.
     """
     outcome: Event = {"layouts": []}
-    report = _ProgressPrinter().report
     try:
-        with (
-            _session_of(task, "2020") as session,
-            closing(_session_of(task, "current")) as unit_session,
-            open_import(
-                {task.name: Path(task.path)},
-                ImportOptions.from_json(task.options),
-                session.time_zone,
-                session,
-                unit_session=unit_session,
-                skip_bad=task.skip_bad,
-                on_progress=partial(report, "reading"),
-                unpacked_max_bytes=task.unpacked_max_bytes,
-            ) as job,
-        ):
-            try:
-                if job.refusal is not None:
-                    raise job.refusal
-                on_progress = partial(report, "comparing")
-                check_effects(job, task.user, session, unit_session, on_progress, may_overwrite=task.overwrite)
-            finally:
-                outcome["layouts"] = list(map(asdict, job.layouts))
-            if not task.is_dry_run:
-                outcome["result"] = asdict(load(job, session, on_progress=partial(report, "writing")))
+        options = ImportOptions.from_json(task.options)
+        (_import_table if options.table else _import_points)(task, options, outcome)
     except ClusterError as error:
         outcome["error"] = error.message if isinstance(error, RequestError) else str(error)
     except OSError as error:
         outcome["error"] = f"{task.name}: the gateway cannot use its temporary files: {error.strerror or error}"
     return outcome
+
+
+def _import_points(task: ImportTask, options: ImportOptions, outcome: Event) -> None:
+    report = _ProgressPrinter().report
+    with (
+        _session_of(task, "2020") as session,
+        closing(_session_of(task, "current")) as unit_session,
+        open_import(
+            {task.name: Path(task.path)},
+            options,
+            session.time_zone,
+            session,
+            unit_session=unit_session,
+            skip_bad=task.skip_bad,
+            on_progress=partial(report, "reading"),
+            unpacked_max_bytes=task.unpacked_max_bytes,
+        ) as job,
+    ):
+        try:
+            if job.refusal is not None:
+                raise job.refusal
+            on_progress = partial(report, "comparing")
+            check_effects(job, task.user, session, unit_session, on_progress, may_overwrite=task.overwrite)
+        finally:
+            outcome["layouts"] = list(map(asdict, job.layouts))
+        if not task.is_dry_run:
+            outcome["result"] = asdict(load(job, session, on_progress=partial(report, "writing")))
+
+
+def _import_table(task: ImportTask, options: ImportOptions, outcome: Event) -> None:
+    with _session_of(task, "current") as session:
+        job = read_list(
+            task.name,
+            Path(task.path),
+            options,
+            session.time_zone,
+            on_progress=partial(_ProgressPrinter().report, "reading"),
+            unpacked_max_bytes=task.unpacked_max_bytes,
+        )
+        try:
+            job.check(session.relations)
+        finally:
+            outcome["layouts"] = [asdict(job.layout)]
+        if not task.is_dry_run:
+            outcome["result"] = {"rows": job.store(session.relations)}
 
 
 def _print(event: Event) -> None:

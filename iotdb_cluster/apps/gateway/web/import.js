@@ -111,7 +111,7 @@ class FileImport {
     let points = 0;
     let outcome;
     try {
-      const { skip_bad = false, overwrite = false, ...body } = this.form.options;
+      const { skip_bad = false, overwrite = false, ...body } = this.form.chosen;
       for await (outcome of events(`${this.path}/import`, { parameters: { dry_run: isDryRun, skip_bad, overwrite }, body, signal: work.signal })) {
         points = outcome.step === "writing" ? outcome.points : points;
         if (outcome.step) this.showProgress(STEPS[outcome.step] + (points ? `: ${counted(points, "point")}` : ""), outcome.done, outcome.total);
@@ -138,7 +138,7 @@ class FileImport {
 
   show({ layouts, error, result, isInterrupted }, mayHaveWritten) {
     // A file whose headings are not whole paths needs a place in the tree.
-    if (error?.includes("--prefix") && this.form.suggestPrefix(`root.files.${quoted(this.file.name.replace(ENDING, "") || "file")}`)) return this.run(true);
+    if (error?.includes("--prefix") && !this.form.options.table && this.form.suggestPrefix(`root.files.${quoted(this.file.name.replace(ENDING, "") || "file")}`)) return this.run(true);
     if (layouts) {
       const layout = layouts.at(error ? -1 : 0);
       const hasNewOptions = this.form.followHeadings(layout);
@@ -149,8 +149,9 @@ class FileImport {
     // Without an outcome, the preview may be that of other options.
     if (!layouts && !mayHaveWritten) this.preview.replaceChildren();
     this.button.disabled = Boolean(error) && !mayHaveWritten;
-    const message = error && this.form.explain(error + (mayHaveWritten ? "\nPoints that were written stay. Importing the file again adds the rest." : ""));
-    this.outcome.replaceChildren(...(error ? [failed({ message }, isInterrupted && !mayHaveWritten && (() => this.upload()))] : result ? resultOf(result, layouts[0], this.form) : []));
+    const afterwards = this.form.options.table ? "\nThe table is stored as a whole, or not at all." : "\nPoints that were written stay. Importing the file again adds the rest.";
+    const message = error && this.form.explain(error + (mayHaveWritten ? afterwards : ""));
+    this.outcome.replaceChildren(...(error ? [failed({ message }, isInterrupted && !mayHaveWritten && (() => this.upload()))] : result ? (layouts[0].table ? tableResultOf : resultOf)(result, layouts[0], this.form) : []));
     if (result) this.outcome.scrollIntoView({ block: "nearest" });
   }
 }
@@ -165,6 +166,10 @@ function previewOf({ file, format, rows, devices, first, last, account, notes, p
       h("thead", {}, h("tr", {}, preview.columns.map((name) => heading(name)))),
       h("tbody", {}, preview.rows.map((row) => h("tr", {}, row.map((text) => h("td", {}, text))))))),
   ].filter(Boolean);
+}
+
+function tableResultOf({ rows }, { table }) {
+  return [h("p", { class: "card fine", role: "status" }, `${counted(rows, "row")} imported. Standard SQL reads them as the table ${table}.`)];
 }
 
 function resultOf({ points, bad, first_bad: firstBad, expired, unit_note: unitNote, account }, layout, form) {

@@ -10,6 +10,7 @@ const list = (text) => text.split("\n").map((each) => each.trim());
 // By option: the label, and the values that are offered, or how to read what is typed.
 const MAIN = {
   prefix: { label: "Store below" },
+  table: { label: "Or as a table without time", example: "shop.machines" },
   time_format: { label: "Time format", offers: { ymd: "year, month, day", dmy: "day, month, year", mdy: "month, day, year", s: "seconds since 1970", ms: "milliseconds", us: "microseconds", ns: "nanoseconds", excel: "Excel's day number" } },
   time_zone: { label: "Time zone", offers: Object.fromEntries(["UTC", ...Intl.supportedValuesOf("timeZone")].map((zone) => [zone, ""])) },
   decimal: { label: "Decimal mark", choices: { ".": "point", ",": "comma" } },
@@ -29,8 +30,12 @@ const MORE = {
   keep_all: { label: "Keep all rows with the same time, by moving them", type: "checkbox" },
   keep_last: { label: "Keep the last of rows with the same time", type: "checkbox" },
   overwrite: { label: "Replace stored points", type: "checkbox" },
+  replace: { label: "Replace the table", type: "checkbox" },
   same_units: { label: "Accept another spelling of a unit", type: "checkbox" },
 };
+// The options that apply only to points. The form keeps their values while a table is named, but does not send them.
+const FOR_POINTS = ["prefix", "form", "start_time", "year", "skip_bad", "keep_all", "keep_last", "overwrite", "same_units", "time_columns", "device_columns", "series_column"];
+const TABLE_TYPES = ["DATE", "TIMESTAMP"];
 // The importer's messages name flags of its command, some with a value. Most are called like their field.
 const FLAG = /--([a-z][a-z-]+)(?: '((?:[^']|'\\'')*)'(?!\\')|=([\w/+:-]+)| (ymd|dmy|mdy|\d+)\b| FILE| PATH| time,temperature,\.\.\.)?/g;
 const FIELD_OF_FLAG = { "bad-rows": "skip_bad", null: "no_value", sheet: "member" };
@@ -48,6 +53,24 @@ export class LayoutForm {
     this.columns = h("div", { class: "fields columns" });
     this.more = h("details", {}, h("summary", {}, "More options"), fields(MORE));
     this.element = h("fieldset", { hidden: true }, fields(MAIN), this.more, this.columns);
+    this.showApplicable();
+  }
+
+  applies(key) {
+    return this.options.table ? !FOR_POINTS.includes(key) : key !== "replace";
+  }
+
+  // The options for the importer.
+  get chosen() {
+    return Object.fromEntries(Object.entries(this.options).filter(([key]) => this.applies(key)));
+  }
+
+  // The prefix is only disabled, so that the field beside it stays in its place while the user types there.
+  showApplicable() {
+    for (const [key, input] of Object.entries(this.inputs)) {
+      if (key in MAIN) input.disabled = !this.applies(key);
+      else input.closest("label").hidden = !this.applies(key);
+    }
   }
 
   field(key, { label, choices, offers, example, type, read = String }) {
@@ -55,6 +78,7 @@ export class LayoutForm {
       const value = type === "checkbox" ? input.checked : choices ? input.value : input.value.trim();
       if (value) this.options[key] = type === "checkbox" || read(value);
       else delete this.options[key];
+      this.showApplicable();
       this.onChange();
     };
     const options = (all) => Object.entries(all).map(([value, text]) => h("option", { value }, text));
@@ -102,7 +126,7 @@ export class LayoutForm {
       if (choices) this.inputs[key].options[0].text = found ? `${choices[found] ?? found} (detected)` : "automatic";
       else this.inputs[key].placeholder = offers?.[found] || found || (example && `such as ${example}`);
     }
-    const isSame = JSON.stringify(layout.headings) === JSON.stringify(this.layout?.headings);
+    const isSame = JSON.stringify(layout.headings) === JSON.stringify(this.layout?.headings) && !layout.table === !this.layout.table;
     this.layout = layout;
     if (!isSame) this.columns.replaceChildren(...layout.headings.map((heading, at) => this.column(heading || `Column ${at + 1}`, at)));
     this.columns.querySelectorAll("select").forEach((select, at) => {
@@ -113,9 +137,10 @@ export class LayoutForm {
   }
 
   column(heading, at) {
+    const [roles, types] = this.layout.table ? [{ skip: ROLES.skip }, [...TYPES, ...TABLE_TYPES]] : [ROLES, TYPES];
     const select = h("select", { "aria-label": `Column ${heading}`, onchange: () => this.setRole(at, select.value) },
-      h("option", { value: "value" }), Object.entries(ROLES).map(([value, text]) => h("option", { value }, text)),
-      h("optgroup", { label: "Value of type" }, TYPES.map((type) => h("option", {}, type))));
+      h("option", { value: "value" }), Object.entries(roles).map(([value, text]) => h("option", { value }, text)),
+      h("optgroup", { label: "Value of type" }, types.map((type) => h("option", {}, type))));
     return h("label", {}, h("span", { title: heading }, heading), select);
   }
 
@@ -133,7 +158,7 @@ export class LayoutForm {
   }
 
   roleOf(at) {
-    const { time_columns, device_columns, series_column, skip_columns, types } = { ...this.layout, ...this.options };
+    const { time_columns, device_columns, series_column, skip_columns, types } = { ...this.layout, ...this.chosen };
     const named = { skip: skip_columns, time: time_columns, device: device_columns ?? [], series: [series_column] };
     return Object.keys(named).find((role) => named[role].includes(this.nameOf(at))) ?? types[this.layout.headings[at]] ?? "value";
   }
@@ -141,13 +166,13 @@ export class LayoutForm {
   // Only the lists that this column leaves or joins become options, so the others are still detected.
   setRole(at, role) {
     const [name, before] = [this.nameOf(at), this.roleOf(at)];
-    const known = { ...this.layout, ...this.options };
+    const known = { ...this.layout, ...this.chosen };
     for (const [each, key] of [["time", "time_columns"], ["device", "device_columns"], ["skip", "skip_columns"]]) {
       if (each === before || each === role) this.options[key] = [...(known[key] ?? []).filter((other) => other !== name), ...(each === role ? [name] : [])];
     }
     if (before === "series" || role === "series") this.options.series_column = role === "series" ? name : "";
     const { [this.layout.headings[at]]: _, ...types } = this.options.types ?? {};
-    this.options.types = TYPES.includes(role) ? { ...types, [this.layout.headings[at]]: role } : types;
+    this.options.types = [...TYPES, ...TABLE_TYPES].includes(role) ? { ...types, [this.layout.headings[at]]: role } : types;
     this.onChange();
   }
 

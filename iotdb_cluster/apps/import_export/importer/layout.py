@@ -76,6 +76,11 @@ class ImportOptions:
     """If True, units that differ count as spellings of the same one, unless both are well known."""
     guard: bool = True
     """If True, remove the apostrophe that keeps a spreadsheet from running an exported string as a formula."""
+    # `--resume` compares the `repr` of the options, which must stay the same after an upgrade.
+    table: str = field(default="", repr=False)
+    """The table without time that the file is stored as, such as `shop.machines`. Without it, the file has points."""
+    replace: bool = field(default=False, repr=False)
+    """If True, the file may replace an existing `table`."""
 
     def __post_init__(self) -> None:
         self.separator = _SEPARATOR_NAMES.get(self.separator, self.separator)
@@ -83,6 +88,8 @@ class ImportOptions:
             raise ValueRefused(f"--separator '{shown(self.separator)}': pass one ASCII character, 'tab' or 'space'")
         if self.keep_all and self.keep_last:
             raise ValueRefused("--keep-last drops the rows that --keep-all keeps: pass only one of them")
+        if self.replace and not self.table:
+            raise ValueRefused("--replace is for a --table. To replace stored points, pass --overwrite")
         self.time_format = in_basic_codes(self.time_format)
         if self.decimal not in ("", ".", ","):
             raise ValueRefused(f"--decimal '{shown(self.decimal)}': pass '.' or ','")

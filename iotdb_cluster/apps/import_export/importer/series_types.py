@@ -165,7 +165,7 @@ class SeriesTypes:
                 reading = Reading(name) if name else None
                 if name and STORED_AS[name] not in (DataType.TEXT, DataType.BOOLEAN):
                     has_unit = unit_count(kinds) == 1 and not kinds & kind.NO_UNIT
-                    mark, problem = _decimal_mark(layout, column.heading, found.unclear, kinds, shown_marks)
+                    mark, problem = decimal_mark(layout, column.heading, found.unclear, kinds, shown_marks)
                     self.problems += filter(None, [problem])
                     reading = Reading(name, mark, has_unit)
                 # An annotation of InfluxDB only claims the type of its cells.
@@ -339,14 +339,14 @@ def settle_thousands(survey: ImportProfile) -> bool:
         kinds &= ~kind.MAYBE_POINT  # The point in a number of a workbook, JSON or Parquet is a decimal point.
     if any(kinds & shows for shows in SHOWS_MARK.values()):
         layout = replace(layout, decimal="")  # The option is then meant for the values.
-    mark, problem = _decimal_mark(layout, layout.time_columns[0], survey.unclear_elapsed, kinds, _marks_in(survey))
+    mark, problem = decimal_mark(layout, layout.time_columns[0], survey.unclear_elapsed, kinds, _marks_in(survey))
     if problem:
         raise ValueRefused(problem)
     times.thousands = _OTHER[mark] if mark and kinds & _MAYBE[_OTHER[mark]] else ""
     return bool(times.thousands)
 
 
-def _decimal_mark(layout: Layout, heading: str, unclear: str, kinds: int, in_file: set[str]) -> tuple[str, str]:
+def decimal_mark(layout: Layout, heading: str, unclear: str, kinds: int, in_file: set[str]) -> tuple[str, str]:
     """Choose the decimal mark of numbers with the bit flags `kinds`. Also returns a reason to refuse them, or "".
 
     If all of them are ambiguous, like the example `unclear`, the marks of the other columns (`in_file`) or the

@@ -122,7 +122,8 @@ def time_places(layout: Layout, sample: Sequence[pa.Array]) -> list[int]:
         start = f". {advice_on_start(layout)}" if may_count else ""
         raise ValueRefused(
             f"{layout.file}: no column has times. Pass one of {listed(headings)} as --time-column with --time-format"
-            f"{start}. If these are not the names of the columns, pass --header-line, or --skip-lines and --names"
+            f"{start}. If these are not the names of the columns, pass --header-line, or --skip-lines and --names. "
+            "To store a list without time, pass --table"
         )
     return found
 

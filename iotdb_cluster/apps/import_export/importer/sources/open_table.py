@@ -22,6 +22,7 @@ from iotdb_cluster.apps.import_export.importer.sources.gap_notation import is_ow
 from iotdb_cluster.apps.import_export.importer.sources.header import Header, find_header, time_above, zone_above
 from iotdb_cluster.apps.import_export.importer.sources.influx_csv import Annotations, InfluxTable, influx_tables
 from iotdb_cluster.apps.import_export.importer.sources.json_rows import JSON_BEGIN, JsonTable, check_lines_above_json
+from iotdb_cluster.apps.import_export.importer.sources.list_header import find_list_header
 from iotdb_cluster.apps.import_export.importer.sources.parquet_table import ParquetTable
 from iotdb_cluster.apps.import_export.importer.sources.published_table import PublishedTable, is_published
 from iotdb_cluster.apps.import_export.importer.sources.table import Table, sample_of
@@ -58,14 +59,16 @@ def open_tables(source: Input, layout: Layout, spool: Spool) -> list[tuple[Table
         table = ParquetTable(source)
         layout.guard = False
         _name_columns(layout, table.headings)
-        return [(PublishedTable(table, layout) if is_published(table, layout) else table, layout)]
+        return [(PublishedTable(table, layout) if not layout.table and is_published(table, layout) else table, layout)]
     path = source.path
     if source.kind == WORKBOOK:
-        path, layout.member = sheet_as_csv(source, "" if "zip" in source.archives else layout.member, spool)
+        path, layout.member = sheet_as_csv(
+            source, "" if "zip" in source.archives else layout.member, spool, is_list=bool(layout.table)
+        )
         layout.encoding, layout.separator, layout.guard = "utf-8", ",", False
     path = as_utf_8(path, layout, spool)
     head = _head_of(path)
-    if not layout.separator and is_line_protocol(head):
+    if not (layout.separator or layout.table) and is_line_protocol(head):
         found(LINE_PROTOCOL)
         return [(path, layout)]
     layout.is_own_export = is_own_export(head)
@@ -80,8 +83,10 @@ def open_tables(source: Input, layout: Layout, spool: Spool) -> list[tuple[Table
     check_lines_above_json(head, layout.file)
     found(WORKBOOK if source.kind == WORKBOOK else CSV)
     has_iotdb_headings = iotdb_export.begins_like_export(head)
-    reads_annotations = not layout.form
-    if layout.format.startswith(CSV):
+    reads_annotations = not (layout.form or layout.table)
+    if layout.format.startswith(CSV) and layout.table:
+        layout.form = PLAIN
+    elif layout.format.startswith(CSV):
         if tables := influx_tables(path, head, layout):
             return [*_open_influx_tables(path, tables, layout)]
         if layout.form == INFLUX:
@@ -92,7 +97,7 @@ def open_tables(source: Input, layout: Layout, spool: Spool) -> list[tuple[Table
         layout.form = layout.form or (iotdb_export.form_of(path, layout) if has_iotdb_headings else PLAIN)
         if layout.form == IOTDB:
             return [(_iotdb_table(path, layout, spool, has_iotdb_headings=has_iotdb_headings), layout)]
-    header = find_header(head, layout)
+    header = find_list_header(head, layout) if layout.table else find_header(head, layout)
     layout.separator, layout.header_line, layout.data_line = header.separator, header.line, header.data_line
     lines_above = head[: (header.line or header.data_line) - 1]
     annotations = Annotations.of(lines_above if reads_annotations else (), header.separator, len(header.headings))

@@ -75,7 +75,9 @@ class ParquetTable:
                         name: pa.repeat(pa.scalar(text, pa.string()), len(batch)) for name, text in partition.items()
                     }
                     found |= zip(batch.schema.names, batch.columns, strict=True)
-                    columns = [_plain(found.get(field.name, pa.nulls(len(batch))), field.type) for field in self.schema]
+                    columns = [
+                        plain_column(found.get(field.name, pa.nulls(len(batch))), field.type) for field in self.schema
+                    ]
                     yield Batch(columns, done + len(batch), partial(_record, columns, done))
                     done += len(batch)
 
@@ -176,7 +178,7 @@ def _type_of(field: pa.Field) -> str:
     return type_name_of(field) if STORED_AS.get(type_name_of(field)) is stored else stored.name
 
 
-def _plain(column: pa.Array, kind: pa.DataType) -> pa.Array:
+def plain_column(column: pa.Array, kind: pa.DataType) -> pa.Array:
     """Convert the many types of Arrow to the few that the import knows. Lists and structs are not read."""
     if pa.types.is_nested(getattr(kind, "storage_type", kind)):
         return pa.nulls(len(column), pa.string())

@@ -1,0 +1,273 @@
+"""Chooses the type of each column of a list, and converts its cells.
+
+A table is replaced as a whole, so all of its values are known. A column gets a type only if that loses nothing of any
+cell. Otherwise it stays text, as the codes `007` and `1.2.10` do.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from iotdb_cluster.apps.import_export.binary_columns import from_digits
+from iotdb_cluster.apps.import_export.guard import unguarded
+from iotdb_cluster.apps.import_export.importer.cells import values as kind
+from iotdb_cluster.apps.import_export.importer.cells.dates import (
+    ORDERS,
+    PERIODS,
+    has_clock,
+    local_times,
+    moments_of,
+    orders_of,
+)
+from iotdb_cluster.apps.import_export.importer.cells.times import TimeReader, is_pattern
+from iotdb_cluster.apps.import_export.importer.cells.values import Reading, cell_text, has, kinds_of, mask_of, values_of
+from iotdb_cluster.apps.import_export.importer.layout import Layout, shown, types_option
+from iotdb_cluster.apps.import_export.importer.series_types import decimal_mark, type_for, unit_count
+from iotdb_cluster.client.tables.local_times import utc_times
+from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.types.dates.time_zones import zone_of
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.relations import DECIMAL_MAX_DIGITS
+
+_TIMESTAMP = pa.timestamp("us", "UTC")
+_PLAIN_TYPES = {
+    "BOOLEAN": pa.bool_(),
+    "INT32": pa.int64(),
+    "INT64": pa.int64(),
+    "FLOAT": pa.float32(),
+    "DOUBLE": pa.float64(),
+}
+_TIME_OF_DAY = r"^\s*(?P<hour>[01]?\d|2[0-3]):(?P<minute>[0-5]\d)(?::(?P<second>[0-5]\d(?:\.\d{1,9})?))?\s*$"
+_YEAR = r"(?:^|\D)(?:1[89]\d\d|2\d\d\d|9999)(?:\D|$)"
+"""Matches a year of four digits. Business software writes the year 9999 for "no end"."""
+_DATE_YEARS = range(1, 10_000)
+
+
+class FileColumn(NamedTuple):
+    """All cells of one column of a file."""
+
+    name: str
+    cells: pa.Array
+    declared: pa.DataType | None
+    """The type that the file gives to the column, or None if it has only strings."""
+    given: str
+    """The type that the user has chosen, or ""."""
+
+
+class _Converted(NamedTuple):
+    values: pa.Array
+    is_bad: Mask
+
+
+class ColumnConverter:
+    """Converts the columns of one file. Doubts and notes go to its layout.
+
+    `place_of` returns where a row stands in the file, such as `line 7`.
+    """
+
+    def __init__(self, layout: Layout, columns: Sequence[FileColumn], place_of: Callable[[int], str]) -> None:
+        self._layout = layout
+        self._place_of = place_of
+        self._kinds = {
+            column.name: kinds_of(column.cells, layout.no_value, [])
+            for column in columns
+            if column.cells.type == pa.string()
+        }
+        unions = [union for union in map(_union, self._kinds.values()) if self._number_type(union) == "DOUBLE"]
+        self._decimal_marks = {mark for mark, shows in kind.SHOWS_MARK.items() if any(one & shows for one in unions)}
+
+    def convert(self, column: FileColumn) -> pa.Array:
+        """Return the values of a column. Raises `ValueRefused` if a cell does not fit the type that the user chose."""
+        if column.given:
+            values, is_bad = self._as_given(column)
+        elif column.declared is not None:
+            values, is_bad = self._as_declared(column, column.declared)
+        else:
+            return self._detected(column)
+        for row in np.flatnonzero(is_bad)[:1].tolist():
+            raise ValueRefused(
+                f"{self._layout.file}, {self._place_of(row)}, column '{shown(column.name)}': "
+                f"'{shown(cell_text(column.cells, row))}' does not fit the type {column.given or column.declared}. "
+                f"Correct it, name it with --null, or pass {types_option(column.name, 'TEXT')}"
+            )
+        return values
+
+    def _as_declared(self, column: FileColumn, declared: pa.DataType) -> _Converted:
+        cells = column.cells
+        if pa.types.is_timestamp(declared):
+            return self._timestamps(cells, "")
+        if pa.types.is_time(declared):
+            return _times_of_day(cells)
+        if pa.types.is_decimal(declared) and 0 <= declared.scale <= declared.precision <= DECIMAL_MAX_DIGITS:
+            return _all_good(cells.cast(pa.decimal128(declared.precision, declared.scale)))
+        if cells.type == pa.string():
+            return _all_good(self._detected(column) if pa.types.is_uint64(declared) else self._texts(cells))
+        if pa.types.is_date(declared):
+            return _all_good(cells.cast(pa.date32(), safe=False))
+        if pa.types.is_integer(declared):
+            cells = cells.cast(pa.int64())
+        elif pa.types.is_float16(declared):
+            cells = cells.cast(pa.float32())
+        if self._layout.no_value and cells.type != pa.binary():
+            cells = _without(cells, kind.are_given_marks(cells.cast(pa.string()), self._layout.no_value))
+        return _all_good(cells)
+
+    def _as_given(self, column: FileColumn) -> _Converted:
+        name = column.given
+        if name == "BLOB" and column.cells.type == pa.binary():
+            return _all_good(column.cells)
+        texts, is_no_text = kind.cast_each(column.cells, pa.string())
+        if is_no_text.any() or name in ("TEXT", "STRING"):
+            return _Converted(self._texts(texts), is_no_text)
+        kinds = kinds_of(texts, self._layout.no_value, [])
+        if name in _PLAIN_TYPES:
+            return self._numbers(column._replace(cells=texts), kinds, name)
+        texts = _without(texts, has(kinds, kind.MARK))
+        if name == "BLOB":
+            return _Converted(*from_digits(texts))
+        form = self._layout.time_format or self._order_of(column, texts)
+        return self._dates(texts, form) if name == "DATE" else self._timestamps(texts, form)
+
+    def _detected(self, column: FileColumn) -> pa.Array:
+        kinds = self._kinds[column.name]
+        union = _union(kinds)
+        name = self._number_type(union)
+        # A unit, the plus of a phone number, and the letter of a code such as 12E3 would be lost.
+        has_unit = bool(union & kind.NUMBERS) and (unit_count(union) > 1 or not union & kind.NO_UNIT)
+        has_plus = name == "INT64" and _any_matches(column.cells, r"^\s*\+\d{6}")
+        is_code = union & kind.FRACTIONS == kind.REAL and _any_matches(column.cells, r"\d[eE]\d")
+        converted = None
+        if name in _PLAIN_TYPES and not (has_unit or has_plus or is_code):
+            converted = self._numbers(column, kinds, name)
+        elif name == "TEXT":
+            converted = self._moments(column, _without(column.cells, has(kinds, kind.MARK)))
+        if converted is not None and not converted.is_bad.any():
+            return converted.values
+        is_bad = has(kinds, kind.TEXT) if converted is None else converted.is_bad
+        if 0 < 2 * is_bad.sum() < np.count_nonzero(kinds & ~np.uint64(kind.MARK)):
+            row = int(is_bad.argmax())
+            self._layout.notes.append(
+                f"the column '{shown(column.name)}' is text because of '{shown(cell_text(column.cells, row))}' in "
+                f"{self._place_of(row)}. If that stands for no value, pass it with --null"
+            )
+        return self._texts(column.cells)
+
+    def _number_type(self, union: int) -> str:
+        return type_for(union, self._layout.separator, self._layout.decimal, "INT64")
+
+    def _texts(self, cells: pa.Array) -> pa.Array:
+        if self._layout.no_value:
+            cells = _without(cells, kind.are_given_marks(cells, self._layout.no_value))
+        return unguarded(cells) if self._layout.guard else cells
+
+    def _numbers(self, column: FileColumn, kinds: kind.Kinds, name: str) -> _Converted:
+        layout, union = self._layout, _union(kinds)
+        if not layout.form:
+            union &= ~kind.MAYBE_POINT  # The point in a number of a workbook, JSON or Parquet is a decimal point.
+        unclear = column.cells.filter(has(kinds, kind.MAYBE_POINT | kind.MAYBE_COMMA))
+        example = cell_text(unclear, 0) if len(unclear) else ""
+        mark, doubt = decimal_mark(layout, column.name, example, union, self._decimal_marks)
+        if doubt:
+            layout.doubts.append(doubt.removeprefix(f"{layout.file}, "))
+        has_fraction = union & (
+            kind.REAL | {".": kind.POINT | kind.MAYBE_POINT}.get(mark, kind.COMMA | kind.MAYBE_COMMA)
+        )
+        if name == "DOUBLE" and not (column.given or has_fraction or has(kinds, kind.FRACTIONS & ~union).any()):
+            name = "INT64"  # All marks separate thousands.
+        reading = Reading(name, mark, has_unit=unit_count(union) == 1)
+        return _Converted(*values_of(column.cells, _PLAIN_TYPES[name], reading, layout.no_value))
+
+    def _moments(self, column: FileColumn, texts: pa.Array) -> _Converted | None:
+        """Read strings as times of day, dates or timestamps. Return None unless most of them look like that."""
+        count, form = len(texts) - texts.null_count, self._layout.time_format
+        if is_pattern(form) and 2 * (by_pattern := self._timestamps(texts, form)).is_bad.sum() < count:
+            return by_pattern if any(code in form for code in ("%H", "%I")) else self._dates(texts, form)
+        # Without an hour of two digits, 1:20 may just as well be a ratio.
+        if 2 * _matches(texts, _TIME_OF_DAY).sum() > count and _any_matches(texts, r"\d\d:"):
+            return _times_of_day(texts)
+        has_year = _matches(texts, _YEAR) | (form in ORDERS)
+        if 2 * has_year.sum() <= count:
+            return None
+        parts = moments_of(texts)
+        is_moment = mask_of(parts.is_valid()) & has_year & ~_matches(texts, "|".join(PERIODS))
+        if 2 * is_moment.sum() <= count:
+            return None
+        if (is_other := mask_of(texts.is_valid()) & ~is_moment).any():
+            return _Converted(texts, is_other)
+        order = form if form in ORDERS else self._order_of(column, texts)
+        return self._timestamps(texts, order) if has_clock(parts).any() else self._dates(texts, order)
+
+    def _order_of(self, column: FileColumn, texts: pa.Array) -> str:
+        orders = orders_of([texts.fill_null("")])
+        if len(orders.possible) > 1:
+            options = " or ".join(f"--time-format {order}" for order in orders.possible)
+            self._layout.doubts.append(
+                f"'{shown(orders.example)}' in the column '{shown(column.name)}' does not show the order of day, month "
+                f"and year: pass {options}, or {types_option(column.name, 'TEXT')}"
+            )
+        return orders.possible[0]
+
+    def _dates(self, texts: pa.Array, form: str) -> _Converted:
+        filled = texts.fill_null("")
+        if form in ORDERS:
+            times, is_date = local_times(moments_of(filled), form, Precision.US, _DATE_YEARS)
+            is_bad = ~is_date
+        else:
+            times, is_bad, _ = TimeReader(zone_of("UTC"), form, Precision.US).read_local([filled])
+        days, rest = np.divmod(times, Precision.US.per_day)
+        return _with_gaps(np.where(is_bad, 0, days).astype(np.int32), pa.date32(), texts, is_bad | (rest != 0))
+
+    def _timestamps(self, cells: pa.Array, form: str) -> _Converted:
+        """Read timestamps. A local time that the clocks repeat or skip is read as PostgreSQL does: the later one."""
+        if cells.null_count == len(cells):
+            return _all_good(pa.nulls(len(cells), _TIMESTAMP))
+        if pa.types.is_timestamp(cells.type) and cells.type.unit == "ns":
+            exact, cells = cells, cells.cast(pa.timestamp("us", cells.type.tz), safe=False)
+            if not cells.cast(exact.type).equals(exact):
+                self._layout.notes.append("timestamps are cut to microseconds")
+        zone = zone_of(self._layout.time_zone)
+        times, is_bad, is_local = TimeReader(zone, form, Precision.US).read_local([cells])
+        if is_local.any():
+            self._layout.has_local_times = True
+            times = times.copy()
+            times[is_local] = np.maximum(*utc_times(times[is_local], zone, Precision.US))
+        return _with_gaps(times, _TIMESTAMP, cells, is_bad)
+
+
+def _times_of_day(texts: pa.Array) -> _Converted:
+    parts = pc.extract_regex(texts, _TIME_OF_DAY)
+    hour, minute, second = (
+        pc.ascii_lpad(pc.struct_field(parts, name).fill_null(""), 1, "0").cast(pa.float64()).to_numpy()
+        for name in ("hour", "minute", "second")
+    )
+    times = np.round(((hour * 60 + minute) * 60 + second) * Precision.US.per_second).astype(np.int64)
+    return _with_gaps(np.minimum(times, Precision.US.per_day - 1), pa.time64("us"), texts, mask_of(parts.is_null()))
+
+
+def _with_gaps(numbers: np.ndarray, arrow_type: pa.DataType, cells: pa.Array, is_bad: Mask) -> _Converted:
+    is_gap = mask_of(cells.is_null())
+    return _Converted(pa.array(numbers, mask=is_gap | is_bad).view(arrow_type), is_bad & ~is_gap)
+
+
+def _all_good(values: pa.Array) -> _Converted:
+    return _Converted(values, np.zeros(len(values), np.bool_))
+
+
+def _without(cells: pa.Array, is_gap: Mask) -> pa.Array:
+    return pc.if_else(pa.array(is_gap), None, cells)
+
+
+def _union(kinds: kind.Kinds) -> int:
+    return int(np.bitwise_or.reduce(kinds))
+
+
+def _matches(texts: pa.Array, pattern: str) -> Mask:
+    return mask_of(pc.match_substring_regex(texts, pattern))
+
+
+def _any_matches(texts: pa.Array, pattern: str) -> bool:
+    return bool(_matches(texts, pattern).any())
