@@ -21,10 +21,10 @@ from tests.upgrade.old_stores import old_data_file
 DENSE = rows_of(WHOLE_SECONDS, **{name: SOURCES[name](COUNTS, 2) for name in ("decimal", "register", "widened")})
 
 
-def stored(rows):
+def stored(rows, **options):
     """Write a file, and return its Parquet reader and our texts in its footer."""
     disk = MemoryDisk()
-    write(disk, rows)
+    write(disk, rows, **options)
     return opened(disk)
 
 
@@ -61,6 +61,16 @@ def test_a_scaled_file_has_version_5():
     ticks = {"ticks": WHOLE_SECONDS[0] // 1_000}
     first_row = {"device": "root.sg.d", "time": ticks, "decimal": scaled, "register": scaled, "widened": scaled}
     assert [first_row] == file.read().slice(0, 1).to_pylist()
+
+
+def test_a_full_file_has_version_7():
+    noise = np.random.default_rng(1).random(len(COUNTS))
+    file, texts = stored(rows_of(WHOLE_SECONDS, a=COUNTS / 100, b=noise, c=COUNTS), may_be_full=True)
+    assert [b"iotdb-cluster sealed 7", b"2--", b"ms 1000"] == [texts[key] for key in ("format", "digits", "time_units")]
+    leaves = [(leaf.path, leaf.max_definition_level) for leaf in file.schema]
+    assert [("device", 0), ("time.ticks", 0), ("a.scaled", 0), ("b.plain", 0), ("c", 0)] == leaves
+    first_row = {"a": {"scaled": COUNTS[0]}, "b": {"plain": noise[0]}, "c": COUNTS[0]}
+    assert [first_row] == file.read(list(first_row)).slice(0, 1).to_pylist()
 
 
 def test_a_sparse_file_has_version_6():

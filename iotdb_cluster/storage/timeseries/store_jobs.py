@@ -373,6 +373,7 @@ class StoreJobs:
             on_failure=partial(self.pause, choice),
             on_proved=partial(self.remember_checksums, task.widened),
             should_stop=lambda next_bytes: state.active_bytes > stop_at_memory_bytes or should_stop(next_bytes),
+            proved_checksum=self._history.tested.proved_checksum,
         )
         self.begin_job(job)
         self._compacted = choice

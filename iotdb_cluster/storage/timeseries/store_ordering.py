@@ -185,6 +185,7 @@ class StoreOrdering:
             on_failure=partial(self._jobs.pause, plan.choice),
             on_proved=partial(self._jobs.remember_checksums, task.widened),
             should_stop=must_stop,
+            proved_checksum=self._history.tested.proved_checksum,
         )
 
     def _end_writing(self, ordering: _Ordering) -> None:

@@ -71,10 +71,10 @@ def sparse_rows(times, values):
     return rows_of(times, **{f"s{number:02}": Column(values, turns == number) for number in range(40)})
 
 
-def plan_for(rows, name="1.parquet", precision=Precision.MS, scaled_rows=512, is_tile=False):
+def plan_for(rows, name="1.parquet", precision=Precision.MS, scaled_rows=512, **options):
     thresholds = StoreSettings(scaled_rows=scaled_rows)
     signature = tuple(rows.columns)
-    return FilePlan("data", "root.sg", name, 1, 0, signature, precision, {}, thresholds, is_tile=is_tile)
+    return FilePlan("data", "root.sg", name, 1, 0, signature, precision, {}, thresholds, **options)
 
 
 def write(disk, *row_groups, **options):

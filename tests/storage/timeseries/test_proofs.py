@@ -11,6 +11,7 @@ from iotdb_cluster.storage.columns.checksums import checksum_of
 from iotdb_cluster.storage.timeseries.jobs import file_rows, flush
 from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
+from iotdb_cluster.storage.timeseries.jobs.visible_files import VisibleFiles
 from iotdb_cluster.storage.timeseries.memory import visible_points
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, without_deleted
 from iotdb_cluster.storage.timeseries.parquet import writer
@@ -23,7 +24,7 @@ from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.conftest import Bench, run
 from tests.storage.timeseries.content_hash import content_hash
-from tests.storage.timeseries.faulty_jobs import FAULTS, dropped_last_row
+from tests.storage.timeseries.faulty_jobs import FAULTS, dropped_column, dropped_last_row, wrong_scale
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
 from tests.storage.timeseries.timeseries_model import block, create, device_rows, read_all, sparse_block, tablet
 
@@ -140,6 +141,48 @@ def test_a_faulty_job_changes_nothing_and_a_sound_one_then_succeeds(pump, monkey
     assert not pump.store.health.failed_jobs
     assert content == content_hash(pump.store) == content_hash(pump.opened())
     assert 1 == len(pump.indexes)
+
+
+def flush_in_order(bench):
+    for times in (range(100), range(100, 200)):
+        write(bench, times)
+        bench.flush()
+
+
+@pytest.mark.parametrize("fault", [dropped_column, dropped_last_row, wrong_scale, other_device])
+def test_the_checksums_of_proved_inputs_expose_a_faulty_merge_without_decoding_them_again(pump, monkeypatch, fault):
+    flush_in_order(pump)
+    monkeypatch.setattr(VisibleFiles, "checksum", lambda *_: pytest.fail("the inputs were decoded for the proof"))
+    with monkeypatch.context() as planted:
+        fault(planted.setattr, always)
+        with pytest.raises(JobFailed):
+            pump.compact()
+    pump.store.health.failed_jobs.advance(0)
+    pump.store.health.failed_jobs.advance(60_000)
+    assert pump.compact()
+
+
+def test_a_merge_whose_inputs_have_lost_their_checksums_decodes_them(pump):
+    flush_in_order(pump)
+    first, _ = pump.store.files.data_files()
+    pump.store.history.tested.add([first])
+    assert pump.compact()
+
+
+def test_a_merge_that_keeps_deleted_points_fails_although_it_has_all_points_of_its_inputs(pump, monkeypatch):
+    flush_in_order(pump)
+    pump.write(DeletePlan(12, f"{PUMP}.flow", 10))
+    pump.flush()
+    monkeypatch.setattr(file_rows, "without_deleted", lambda rows, *_: rows)
+    with pytest.raises(JobFailed, match="400 points instead of 397"):
+        pump.compact()
+
+
+def test_one_overwritten_row_at_the_border_of_two_flushes_counts_once(pump):
+    for times in (range(100), range(99, 200)):
+        write(pump, times, offset=times[0] + 0.5)
+        pump.flush()
+    assert pump.compact()
 
 
 def fail_flush(bench, monkeypatch, meanwhile):

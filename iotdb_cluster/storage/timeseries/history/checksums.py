@@ -92,7 +92,7 @@ class PeriodChecksums:
         A checksum is cached for each tile (file sorted by series), and for each period (set of overlapping files) that
         consists only of new files. New files have no values of a type that was widened since.
         """
-        TestedFiles(self._cache).add(written)
+        TestedFiles(self._cache).add_proved(written)
         for period in periods_of(written, ()):
             parts = [replace(period, files=(file,)) for file in period.files if file.is_tile]
             if len(files.between(period.first, period.last)) == len(period.files):

@@ -2,7 +2,7 @@
 
 import hashlib
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 import pyarrow as pa
 
@@ -17,7 +17,8 @@ class TestedFiles:
 
     The same decoder gets the same rows from the same bytes, so a later check of these files compares only their CRCs.
 
-    A record is a key in the cache of checksums, with an empty checksum. A lost one costs only another test.
+    A record is a key in the cache of checksums. Its value is the checksum of the file's points if this node has proved
+    the file, and is otherwise empty. A lost record costs only another test.
     """
 
     def __init__(self, cache: ChecksumCache) -> None:
@@ -30,6 +31,16 @@ class TestedFiles:
         """Record files that this node has decoded and checked in full. A check by another node does not count."""
         for file in files:
             self._cache.put(record_key(file), Checksum())
+
+    def add_proved(self, checksums: Mapping[DataFile, Checksum]) -> None:
+        """Record the new files of a job, each with the checksum that its proof has computed from its rows."""
+        for file, checksum in checksums.items():
+            self._cache.put(record_key(file), checksum)
+
+    def proved_checksum(self, file: DataFile) -> Checksum | None:
+        """Return the checksum of all points that a file stores, if a job of this node has written and proved it."""
+        checksum = self._cache.get(record_key(file))
+        return checksum if checksum is not None and checksum.points else None
 
 
 def record_key(file: DataFile) -> bytes:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from functools import partial
+from functools import cached_property, partial
 from itertools import product
 
 from iotdb_cluster.errors import Corruption, FileDamaged, JobFailed
@@ -18,7 +18,7 @@ from iotdb_cluster.storage.timeseries.jobs.file_rows import (
 )
 from iotdb_cluster.storage.timeseries.jobs.job import Job, StoreDirectory, file_name
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
-from iotdb_cluster.storage.timeseries.jobs.proof import FileChecksums, OnProved, prove_compaction
+from iotdb_cluster.storage.timeseries.jobs.proof import FileChecksums, OnProved, ProvedChecksum, prove_compaction
 from iotdb_cluster.storage.timeseries.jobs.visible_files import VisibleFiles
 from iotdb_cluster.storage.timeseries.memory.deletions import concerns
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, save_catalog
@@ -90,9 +90,11 @@ class CompactionJob(Job):
         on_failure: Callable[[JobFailed], None],
         on_proved: OnProved,
         should_stop: Callable[[int], bool],
+        proved_checksum: ProvedChecksum = lambda file: None,
     ) -> None:
         super().__init__(on_finish, on_end, on_failure)
         self._on_proved = on_proved
+        self._proved_checksum = proved_checksum
         self._planned: list[FilePlan] = []
         self._place = place
         self._task = task
@@ -111,7 +113,9 @@ class CompactionJob(Job):
         try:
             self._inputs = [(file, self._access.index_of(file)) for file in task.choice.files]
             written = self._write_all()
-            checksums = prove_compaction(visible, self._inputs, written, task.files, self._access.index_of)
+            checksums = prove_compaction(
+                visible, self._inputs, written, task.files, self._access.index_of, self._proved_checksum
+            )
         except _Stopped, FileDamaged:
             self._place.remove_planned(self._planned)
             return
@@ -259,9 +263,15 @@ class CompactionJob(Job):
     def _next_plan(self, signature: Signature, *, is_tile: bool) -> FilePlan:
         plan = self._place.plan(self._task.choice.database, self._next_file, self._version, self._root, signature)
         plan = replace(plan, name=self._name_of(self._next_file), before_write=self._check_stop, is_tile=is_tile)
+        plan = replace(plan, may_be_full=self._columns_with_gaps.isdisjoint(signature))
         self._planned.append(plan)
         self._next_file += 1
         return plan
+
+    @cached_property
+    def _columns_with_gaps(self) -> set[ColumnKey]:
+        """The columns of the inputs that have empty cells, or that could not get the full layout for another reason."""
+        return set[ColumnKey]().union(*[index.keys for _, index in self._inputs if not index.may_become_full])
 
     def _name_of(self, number: int) -> str:
         return file_name(number)
