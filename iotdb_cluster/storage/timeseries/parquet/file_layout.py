@@ -13,7 +13,14 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, MergedOrder, NumberArrays, joined
-from iotdb_cluster.storage.columns.sparse import CELLS_PER_POINT, COLUMNS_MAX, SparseColumns, cells_of, is_sparse
+from iotdb_cluster.storage.columns.sparse import (
+    CELLS_PER_POINT,
+    COLUMNS_MAX,
+    SparseColumns,
+    cells_of,
+    is_sparse,
+    keys_of,
+)
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex, Fill, Signature
 from iotdb_cluster.types.buckets import BucketSplit, bucket_of
 
@@ -98,7 +105,8 @@ def fits_one_file(columns: Iterable[ColumnKey]) -> bool:
 
 def layout_of_blocks(parts: Sequence[DeviceRows], kind_cells: int) -> Layout:
     """Decide which devices and columns each file of a flush gets."""
-    keys = {key for part in parts for key in part.columns}
+    sparse = [part.columns for part in parts if isinstance(part.columns, SparseColumns)]
+    keys = keys_of(sparse).union(*[part.columns for part in parts if not isinstance(part.columns, SparseColumns)])
     points, rows = sum([part.points for part in parts]), sum(map(len, parts))
     if suits_one_file(keys, rows, points, kind_cells):
         return [(tuple(sorted(keys)), None)]
@@ -292,6 +300,9 @@ def _shares_of_block(part: DeviceRows) -> Iterator[Share]:
 
 
 def _shares_of_sparse_block(part: DeviceRows, columns: SparseColumns) -> Iterator[Share]:
+    if len(part.devices) == 1:
+        yield Share(frozenset(keys_of([columns])), part.devices, len(part))
+        return
     found: list[set[ColumnKey]] = [set() for _ in part.devices]
     for data_type, cells in columns.cells.items():
         pairs = np.unique(part.ends.searchsorted(cells.rows, "right") * len(cells.names) + cells.columns)
