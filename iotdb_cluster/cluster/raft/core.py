@@ -141,15 +141,18 @@ class Raft(RaftView):
 
         Pass `Persisted` alone, right after the sync.
         """
+        has_news = now_ms != self._state.now_ms
         self._state.now_ms = now_ms
         for event in events:
+            has_news = has_news or type(event) is not Persisted
             self._handle(event)
             if self._offer is not None:
                 self._consider(self._offer)
             if self._leadership is not None and self._leadership.is_over:
                 self._become_follower(None)
             self._announce()
-        if self._leadership is not None:
+        # A leader's sync follows its append at once. Unless it commits something, all that is due was just sent.
+        if self._leadership is not None and (has_news or self._state.has_effects):
             self._leadership.send_what_is_due()
             if self._leadership.is_over:
                 self._become_follower(None)

@@ -112,6 +112,8 @@ class Follower:
 
         Call it whenever one of them has grown.
         """
+        if self.heard_commit <= self._state.commit_index:
+            return  # This is the usual case, because a leader announces its commits only now and then.
         index = min(self.heard_commit, self.matched, self._state.durable_index)
         if index > self._state.commit_index:
             self._state.commit_to(index)

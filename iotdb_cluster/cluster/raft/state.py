@@ -142,6 +142,11 @@ class GroupState:
     def emit(self, effect: Effect) -> None:
         self._effects.append(effect)
 
+    @property
+    def has_effects(self) -> bool:
+        """True if the present step has emitted an effect."""
+        return bool(self._effects)
+
     def save_hard_state(self, hard_state: HardState) -> None:
         assert hard_state.term >= self.hard_state.term
         self.hard_state = hard_state

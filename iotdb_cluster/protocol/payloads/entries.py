@@ -26,9 +26,10 @@ def _header(data: bytes) -> tuple[int, int, int, int, int]:
 
 def encode_chain(prev: EntryId, entries: Sequence[Entry]) -> list[bytes]:
     """Encode the entries of an append, which follow `prev`."""
+    befores: list[EntryId | Entry] = [prev, *entries]
     return [
         HEADER.pack(entry.kind, before.index, before.term, entry.index, entry.term) + entry.body
-        for before, entry in zip([prev, *(each.id for each in entries)], entries, strict=False)
+        for before, entry in zip(befores, entries, strict=False)
     ]
 
 

@@ -17,6 +17,13 @@ from iotdb_cluster.protocol.wire.walk import Budget
 
 _HEAD = struct.Struct(">3sBI")
 
+_REPEATED_STRUCTS = frozenset({"Node", "TSStatus"})
+"""The structs that are the same in most calls: the header of a data group, and the status of a success.
+
+Equal ones may be decoded to the same object, so nobody may change such an object.
+"""
+_REMEMBERED_MAX_BYTES = 128
+
 Reader = Callable[[bytes, int, Budget], tuple[Any, int]]
 """A function that reads a value at an offset, and returns the value and the offset after it."""
 
@@ -85,7 +92,8 @@ def _reader(type: FieldType, string_bytes: int) -> Reader:
         case Kind.STRING:
             return _string_reader(type.is_binary, string_bytes)
         case Kind.STRUCT if type.struct is not None:
-            return reader_of(type.struct, string_bytes)
+            read_struct = reader_of(type.struct, string_bytes)
+            return _remembering(read_struct) if type.struct.name in _REPEATED_STRUCTS else read_struct
         case Kind.LIST:
             return _list_reader(type.inner[0], string_bytes)
         case Kind.MAP:
@@ -99,6 +107,22 @@ def _reader(type: FieldType, string_bytes: int) -> Reader:
         if allowed is not None and number not in allowed:
             raise NotCanonical
         return number, at + width
+
+    return read
+
+
+def _remembering(read_struct: Reader) -> Reader:
+    """Return a reader that gives its last result again if the same bytes come again. Any thread may use it."""
+    last: tuple[bytes, Any] | None = None
+
+    def read(data: bytes, at: int, budget: Budget) -> tuple[Any, int]:
+        nonlocal last
+        if (known := last) is not None and data.startswith(known[0], at):
+            return known[1], at + len(known[0])
+        value, end = read_struct(data, at, budget)
+        if end - at <= _REMEMBERED_MAX_BYTES:
+            last = data[at:end], value
+        return value, end
 
     return read
 

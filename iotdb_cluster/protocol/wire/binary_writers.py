@@ -2,7 +2,8 @@
 
 import struct
 from collections.abc import Callable, Sequence
-from functools import cache
+from functools import cache, lru_cache
+from operator import attrgetter
 from typing import Any
 
 from iotdb_cluster.protocol.wire.binary_walk import FIXED, LENGTH, LIST_HEAD, MAP_HEAD, VERSION, field_head
@@ -46,13 +47,27 @@ def _writer(type: FieldType) -> Writer:
         case Kind.STRING:
             return _write_binary if type.is_binary else _write_text
         case Kind.STRUCT if type.struct is not None:
-            return writer_of(type.struct)
+            return _node_writer(type.struct) if type.struct.name == "Node" else writer_of(type.struct)
         case Kind.LIST:
             return _list_writer(*type.inner)
         case Kind.MAP:
             return _map_writer(*type.inner)
     pack = struct.Struct(f">{FIXED[type.kind]}").pack
     return lambda value, put: put(pack(value))
+
+
+def _node_writer(of: Struct) -> Writer:
+    """Return a writer that encodes each node only once. Every call to a data group names the group by a node."""
+    write_struct = writer_of(of)
+
+    @lru_cache(1_024)
+    def encoded(*values: object) -> bytes:
+        parts: list[bytes] = []
+        write_struct(of.make(*values), parts.append)
+        return b"".join(parts)
+
+    values_of = attrgetter(*[field.name for field in of.fields])
+    return lambda node, put: put(encoded(*values_of(node)))
 
 
 def _write_binary(value: bytes, put: Put) -> None:
