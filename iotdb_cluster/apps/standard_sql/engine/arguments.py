@@ -49,6 +49,11 @@ class Arguments:
         self.slots: list[Slot] = []
         """The slots that have been filled so far."""
 
+    @property
+    def has_backticks(self) -> bool:
+        """True if a parameter may be a path that `respell_device_paths` changes. No such literal leaves its form."""
+        return any("`" in str(parameter.value) for parameter in self._parameters)
+
     def give_types(self, types: Sequence[pa.DataType]) -> None:
         """Give the parameters the types that were inferred for them. Without types, they stay as they are."""
         for position, kind in enumerate(types[: len(self._parameters)]):

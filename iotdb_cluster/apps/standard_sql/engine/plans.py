@@ -90,7 +90,9 @@ class Plans:
 
     def find(self, context: Hashable, arguments: Arguments) -> Plan | None:
         fixed_slots = self._fixed_slots.get(context)
-        return None if fixed_slots is None else self._plans.get(_key(context, fixed_slots, arguments))
+        if fixed_slots is None or arguments.has_backticks:
+            return None
+        return self._plans.get(_key(context, fixed_slots, arguments))
 
     def keep(self, context: Hashable, arguments: Arguments, plan: Plan) -> None:
         """Keep a plan, unless it depends on the current time, which never comes again."""
