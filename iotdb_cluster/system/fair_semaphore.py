@@ -102,6 +102,8 @@ class FairSemaphore:
 
     def _next_in_turn(self) -> Permit | None:
         """Choose the waiting query that runs next, if any may. Among equals, it is the one that has waited longest."""
+        if not self._taken and len(self._waiting) == 1:
+            return self._waiting[0]
         held = Counter(permit.user for permit in self._taken)
         with_costly = {permit.user for permit in self._taken if permit.cost.is_costly}
         now_s = time.monotonic()

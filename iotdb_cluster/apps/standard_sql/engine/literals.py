@@ -1,4 +1,4 @@
-"""Replaces the literals that a query compares with placeholders, which leaves the query's *form*.
+"""Replaces the literals of a query with placeholders, which leaves the query's *form*.
 
 A dashboard panel sends the same query with another time range, device or threshold at each refresh. Its form stays the
 same, so it needs to be parsed and planned only once.
@@ -18,17 +18,23 @@ _INSTANT = r"'\d{4}-\d\d-\d\d[T ][\d:.]{8,18}(?:Z|[-+][\d:]{2,5})?'"
 _OPERATOR = r"(?<![-+*/<>=~!@#%^&|:])(?:[<>!]=|<>|[=<>])"
 
 _PLACES = re.compile(
-    rf"(?:{_OPERATOR}|\b(?:between|and)\b)\s*+-?{_LITERAL} | \bin\s*+\((?:\s*+-?{_LITERAL}\s*+[,)])++ | {_INSTANT}",
+    rf"""
+      (?:{_OPERATOR}|\b(?:between|and|select|limit|offset)\b) \s*+ -?{_LITERAL}
+    | \bin \s*+ \( (?:\s*+ -?{_LITERAL} \s*+ [,)])++
+    | {_INSTANT}
+    | (?P<skipped> '[^']*+' | "[^"]*+" | --.*+ )
+    """,
     re.ASCII | re.IGNORECASE | re.VERBOSE,
 )
-"""Matches a literal after a comparison operator, a list after IN, and a timestamp anywhere."""
+"""Matches a literal after a comparison operator or certain keywords, a list after IN, and a timestamp anywhere."""
 _LITERALS = re.compile(_LITERAL, re.ASCII)
 
 _PLACEHOLDER = "\0"
 """The first character of a placeholder, which is a string and ends with a number. No client can send this character."""
 
 _COMPARISONS = (exp.Between, exp.In, exp.GT, exp.GTE, exp.LT, exp.LTE, exp.EQ, exp.NEQ)
-_PLAIN_PARENTS = (*_COMPARISONS, exp.Cast, exp.Neg, exp.Add, exp.Sub, exp.Mul, exp.Div)
+_ARITHMETIC = (exp.Neg, exp.Add, exp.Sub, exp.Mul, exp.Div)
+_PLAIN_PARENTS = (*_COMPARISONS, *_ARITHMETIC, exp.Cast, exp.Alias, exp.Limit, exp.Offset)
 """The nodes under which the parser does not interpret a literal. After INTERVAL, for example, it does."""
 
 
@@ -43,12 +49,12 @@ def without_literals(text: str) -> tuple[str, tuple[str, ...]]:
         literals.append(literal[0])
         return f"'{_PLACEHOLDER}{len(literals) - 1}'"
 
-    form = _PLACES.sub(lambda place: _LITERALS.sub(placeholder_for, place[0]), text)
+    form = _PLACES.sub(lambda place: place["skipped"] or _LITERALS.sub(placeholder_for, place[0]), text)
     return form, tuple(literals)
 
 
 def has_plain_placeholders(tree: exp.Expr, count: int) -> bool:
-    """Tell whether each of `count` placeholders occurs once in a parsed form, as a whole operand of a plain operator.
+    """Tell whether each of `count` placeholders occurs once in a parsed form, as a whole literal in a plain place.
 
     Anywhere else, such as inside a name or a longer string, a placeholder does not stand for its literal.
     """

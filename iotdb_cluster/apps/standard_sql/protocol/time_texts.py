@@ -13,6 +13,9 @@ SECOND_US = 1_000_000
 DAY_S = 86_400
 _FIRST_DAY, _LAST_DAY = -719_162, 2_932_896
 """The first and the last day of the years 1 to 9999, in days since 1970."""
+# Arrow takes longer to convert a Python string than to append it to a short column.
+_UTC_OFFSET = pa.scalar("+00", pa.string())
+_NOTHING = pa.scalar("", pa.string())
 
 
 def date_texts(dates: pa.Array) -> pa.Array:
@@ -33,18 +36,18 @@ def timestamp_texts(times: pa.Array, time_zone: str) -> pa.Array:
 
 
 def _distinct_timestamp_texts(times: pa.Array, time_zone: str) -> pa.Array:
-    numbers = times.cast(pa.int64())
+    numbers = times.view(pa.int64())
     finite = _finite(numbers, per_day=DAY_S * SECOND_US)
     if times.type.tz is None:
         return _with_infinities(_clock_texts(finite), numbers)
     if time_zone == "UTC":
-        return _with_infinities(pc.binary_join_element_wise(_clock_texts(finite), "+00", ""), numbers)
+        return _with_infinities(pc.binary_join_element_wise(_clock_texts(finite), _UTC_OFFSET, _NOTHING), numbers)
     zone = fixed_zone(time_zone) or named_zone(time_zone)
     offsets_s = utc_offsets_s(finite.fill_null(0).to_numpy() // SECOND_US, zone)
     distinct, positions = np.unique(offsets_s, return_inverse=True)
     suffixes = pa.array(map(_offset_text, distinct.tolist()), pa.string()).take(positions)
     local = _clock_texts(pc.add(finite, offsets_s * SECOND_US))
-    return _with_infinities(pc.binary_join_element_wise(local, suffixes, ""), numbers)
+    return _with_infinities(pc.binary_join_element_wise(local, suffixes, _NOTHING), numbers)
 
 
 def _is_infinite(numbers: pa.Array) -> pa.Array:
@@ -75,7 +78,7 @@ def _with_infinities(texts: pa.Array, numbers: pa.Array) -> pa.Array:
 
 
 def _clock_texts(microseconds: pa.Array) -> pa.Array:
-    return _without_trailing_zeros(microseconds.cast(pa.timestamp("us")).cast(pa.string()))
+    return _without_trailing_zeros(microseconds.view(pa.timestamp("us")).cast(pa.string()))
 
 
 def _without_trailing_zeros(texts: pa.Array) -> pa.Array:

@@ -22,6 +22,8 @@ _TOKEN = re.compile(
     """,
     re.VERBOSE | re.DOTALL,
 )
+_PLAIN_STATEMENT = re.compile(r"""(?:[^'"$;/-]++|(?<![eE])'[^']*+'|"[^"]*+"|-(?!-)|/(?!\*))++""")
+"""Matches a text without semicolons, comments, escapes or dollars outside its quotes, which need not be split."""
 _COMMENT_MARK = re.compile(r"/\*|\*/")
 _ESCAPE = re.compile(
     r"''|\\(?:(?P<octal>[0-7]{1,3})|x(?P<byte>[0-9A-Fa-f]{1,2})|(?P<code>u[0-9A-Fa-f]{4}|U[0-9A-Fa-f]{8})|(?P<sign>.))",
@@ -51,6 +53,8 @@ def split_statements(text: str) -> list[str]:
 
     Raises `PgError` for a quote or comment that never ends, and for an invalid escape.
     """
+    if _PLAIN_STATEMENT.fullmatch(stripped := text.strip()):
+        return [stripped]
     statements = []
     start, end = None, 0
     for token in tokens_of(text):

@@ -15,8 +15,12 @@ PANELS = [
     "SELECT * FROM m WHERE time <@ tstzrange('{0}', NULL) AND time AT TIME ZONE 'Asia/Tokyo' < '{0}'",
     "SELECT v>{1} FROM m WHERE id='a{1}' AND v BETWEEN -{1} and {1}::real AND v <> {1} * 2 AND v NOT IN (-1, {1}, 'a')",
     "SELECT sum(v) OVER (ROWS BETWEEN 2 PRECEDING AND 3 FOLLOWING), f(a => 5), v >> 2 FROM m WHERE v != {1} ORDER BY 1",
+    "SELECT {1}, (SELECT 'a{1}' AS b), 'v = 5', \"v = 5\" FROM m -- v = 5\nLIMIT {1} OFFSET {1} ROWS",
 ]
 OTHERS = [
+    "SELECT {1} x, {1} || 'a' FROM m UNION SELECT {1} 'a', (SELECT {1}::text) LIMIT {1} % 2",
+    "SELECT 1 AS limit, v AS offset FROM m LIMIT {1}, {1}",
+    "SELECT '{1}' 'b' FROM m OFFSET {1} FETCH FIRST {1} ROWS ONLY",
     "SELECT 1 AS \"'{0}'\" WHERE now() > '{0}'",
     "SELECT s = 'at ''{0}''', s = $$'{0}'$$, s = E'{0}' FROM m -- '{0}'",
     "SELECT interval '{0}'",
