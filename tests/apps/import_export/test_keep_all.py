@@ -116,3 +116,38 @@ def test_a_new_time_range_and_unreadable_series_are_not_compared(run, session, m
     done = run("import", write("a.csv", [(0, 2.5)]), "--prefix", "root.blind.d", *login)
     assert 0 == done.exit_code, done.exception
     assert [(0, 2.5), (5, 1.5)] == points(session, "root.blind.d")
+
+
+BURST = [(0, 1.5), (0, 2.5), (0, 1.5), (1, 3.5)]
+
+
+@pytest.mark.parametrize(
+    ("files", "expected"),
+    [
+        ([BURST, BURST], [1.5, 2.5, 1.5, 3.5]),
+        ([[(-9, 0.5), *BURST], [*BURST, (9, 4.5)], BURST], [0.5, 1.5, 2.5, 1.5, 3.5, 4.5]),
+        ([BURST[:2], BURST], [1.5, 2.5, 1.5, 3.5]),
+        ([BURST, BURST[:2]], [1.5, 2.5, 1.5, 3.5]),
+        ([BURST, BURST[1:]], [1.5, 2.5, 1.5, 3.5]),
+        ([BURST, [(0, 2.5), (0, 9.5)]], [1.5, 2.5, 1.5, 9.5, 3.5]),
+    ],
+)
+@pytest.mark.parametrize("suffix", ["csv", "lp"])
+def test_rows_that_overlapping_files_share_are_stored_once(tmp_path, files, expected, suffix):
+    paths = [tmp_path / f"{number}.{suffix}" for number in range(len(files))]
+    for path, rows in zip(paths, files, strict=True):
+        if suffix == "csv":
+            write(path, rows)
+        else:
+            path.write_text("".join(f"m v={value} {T + time}\n" for time, value in rows))
+    assert [expected] == list(imported(*paths, keep_all=True).values.values())
+
+
+def test_rows_of_two_files_that_only_swap_their_values_are_no_copies(tmp_path):
+    files = [write(tmp_path / f"{row[1]}.csv", [row], "time,v,w") for row in ((0, 1.5, 2.5), (0, 2.5, 1.5))]
+    assert {"v": [1.5, 2.5], "w": [2.5, 1.5]} == imported(*files, keep_all=True).values
+
+
+def test_lines_with_equal_values_within_one_timestamp_do_not_collide(tmp_path):
+    (tmp_path / "a.lp").write_text(f"m v=1 {T * 10**6 + 5}\nm v=1 {T * 10**6 + 9}\n")
+    assert {"m.v": {T: 1}} == imported(tmp_path / "a.lp").points

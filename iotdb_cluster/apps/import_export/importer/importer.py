@@ -32,7 +32,6 @@ from iotdb_cluster.apps.import_export.importer.mixed_sensors import (
     series_of_several_results,
 )
 from iotdb_cluster.apps.import_export.importer.moved_rows import RowMover
-from iotdb_cluster.apps.import_export.importer.overlaps import Overlaps, Repeats
 from iotdb_cluster.apps.import_export.importer.parts import Progress, Source, all_parts
 from iotdb_cluster.apps.import_export.importer.plausibility import (
     check_line_repeats,
@@ -43,6 +42,7 @@ from iotdb_cluster.apps.import_export.importer.plausibility import (
 from iotdb_cluster.apps.import_export.importer.points import Names, Points
 from iotdb_cluster.apps.import_export.importer.reader import Reader, all_rows
 from iotdb_cluster.apps.import_export.importer.refusals import Refusals
+from iotdb_cluster.apps.import_export.importer.repeats import Repeats, count_repeats
 from iotdb_cluster.apps.import_export.importer.restored_keys import check_tag_keys, propose_tag_keys
 from iotdb_cluster.apps.import_export.importer.series_types import SeriesTypes, settle_thousands
 from iotdb_cluster.apps.import_export.importer.series_units import SeriesUnits
@@ -57,6 +57,7 @@ from iotdb_cluster.apps.import_export.importer.time_formats import find_times, i
 from iotdb_cluster.apps.import_export.importer.unused_options import check_options
 from iotdb_cluster.apps.line_protocol.writer import LineWriter
 from iotdb_cluster.client.internal_session import InternalSession
+from iotdb_cluster.collisions.suspect_times import SuspectTimes
 from iotdb_cluster.errors import CommandRefused, MalformedInput, PathIllegal, RequestError, ValueRefused
 from iotdb_cluster.system.option_defaults import UNPACKED_MAX_BYTES
 from iotdb_cluster.system.temporary_files import temporary_directory
@@ -82,7 +83,7 @@ class Plan:
     """The files to read: first the tables, and then the files of line protocol."""
     names: Names
     types: SeriesTypes
-    overlaps: Overlaps
+    suspects: SuspectTimes
     repeats: Repeats
     moved_rows: int = 0
 
@@ -305,7 +306,7 @@ class _Planner:
         """Return the plan in which repeated rows have free timestamps. Raises `ValueRefused` if one finds none."""
         mover = RowMover(plan.names, plan.types, self._session, self._precision)
         sources, count, farthest, stuck = mover.move(
-            plan.sources, plan.overlaps, self._job.directory, self._on_progress
+            plan.sources, plan.suspects, self._job.directory, self._on_progress
         )
         if stuck:
             raise ValueRefused(cannot_move(stuck.text(plan.format_time), self._precision))
@@ -314,7 +315,7 @@ class _Planner:
                 f"--keep-all moves {counted(count, 'row')} to free timestamps, by up to {farthest:,} {self._precision}"
             )
             self._job.layouts[-1].notes.append(note)
-        repeats = plan.overlaps.count(self._marked_points(sources, plan.overlaps), plan.names, self._job.directory)
+        repeats = self._repeats(sources, plan.suspects, plan.names)
         return replace(plan, sources=sources, repeats=repeats, moved_rows=count)
 
     def _divide_joined_files(self, plan: Plan, options: ImportOptions, zone: str) -> bool:
@@ -403,11 +404,11 @@ class _Planner:
 
     def _plan(self, readers: Sequence[Reader]) -> Plan:
         names = Names()
-        overlaps = Overlaps()
+        suspects = SuspectTimes()
         surveys = {reader: _survey_of(reader, file) for reader, file in zip(readers, self._files, strict=True)}
         for reader, rows, done, total in all_rows(readers, self._on_bad):
             surveys[reader].take(rows)
-            TablePart(reader, rows, names).mark(overlaps)
+            TablePart(reader, rows, names).mark(suspects)
             self._on_progress(Progress(done, total))
         # A repeated hour may reach over several batches. Only now is it certain which rows belong to its second half.
         corrected = [each for each in readers if each.times.hours.settle()]
@@ -416,26 +417,29 @@ class _Planner:
             return self._plan(readers)
         fields = [field for field in self._fields.all if field.device]
         types = SeriesTypes(list(surveys.values()), fields, self._job.layouts[0], self._session, self._alias_session)
-        line_surveys = self._survey_lines(types, names, overlaps)
+        line_surveys = self._survey_lines(types, names, suspects)
         sources: list[Source] = [TableSource(reader, names) for reader in readers]
         sources += [survey.source for survey in line_surveys]
-        repeats = overlaps.count(self._marked_points(sources, overlaps), names, self._job.directory)
-        return Plan(list(surveys.values()), line_surveys, sources, names, types, overlaps, repeats)
+        repeats = self._repeats(sources, suspects, names)
+        return Plan(list(surveys.values()), line_surveys, sources, names, types, suspects, repeats)
 
-    def _survey_lines(self, types: SeriesTypes, names: Names, overlaps: Overlaps) -> list[LineSurvey]:
+    def _survey_lines(self, types: SeriesTypes, names: Names, suspects: SuspectTimes) -> list[LineSurvey]:
         targets = Targets(self._fields.all, types.of_fields, types.given_to_fields, names)
         writer = LineWriter()
         surveys = [LineSurvey(LineSource(file, targets, self._precision, writer)) for file in self._line_files]
         for survey in surveys:
             for part in survey.source.parts(ignore_row):
                 survey.take(part)
-                part.mark(overlaps, by_device=bool(self._files))
+                part.mark(suspects, by_device=bool(self._files))
                 self._on_progress(Progress(part.done, survey.source.size))
         return surveys
 
-    def _marked_points(self, sources: Sequence[Source], overlaps: Overlaps) -> Iterator[Points]:
+    def _repeats(self, sources: Sequence[Source], suspects: SuspectTimes, names: Names) -> Repeats:
+        return count_repeats(self._marked_points(sources, suspects), suspects, names, self._job.directory)
+
+    def _marked_points(self, sources: Sequence[Source], suspects: SuspectTimes) -> Iterator[Points]:
         for part, done, total in all_parts(sources, ignore_row):
-            yield part.points(overlaps.are_marked)
+            yield part.points(suspects.are_marked)
             self._on_progress(Progress(done, total))
 
     def _show(self, plan: Plan) -> None:

@@ -181,7 +181,7 @@ class _Loader:
 
     def run(self, directory: Path) -> int:
         """Write everything, and return the number of distinct points that the cluster has taken."""
-        distinct = sum(map(len, last_points(self._write_parts(), self._plan.overlaps.points_max, directory)))
+        distinct = sum(map(len, last_points(self._write_parts(), self._plan.suspects.points_max, directory)))
         # A point that was refused has replaced nothing.
         replaced = self._plan.repeats.points - (self._refused_repeats - distinct)
         return max(0, self._points - replaced)
@@ -201,7 +201,7 @@ class _Loader:
             self._on_progress(Progress(done, total, rows, self._points))
             if self._plan.repeats.points:
                 refused = written.refused_points
-                refused = refused.compress(self._plan.overlaps.are_marked(refused["time"]))
+                refused = refused.compress(self._plan.suspects.are_marked(refused["time"]))
                 self._refused_repeats += len(refused)
                 yield refused
 

@@ -2,6 +2,9 @@
 
 The rows of a file may come in any order, and need not fit into memory. So one pass saves all points, which are then
 resolved in the order of time, as a collector's requests would be. The result is how far each row moves.
+
+Files may overlap, as two exports of one log do. A row that an earlier file also has is a *copy*, and moves with its
+original instead of taking a timestamp of its own.
 """
 
 import tempfile
@@ -15,18 +18,19 @@ from typing import IO, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.apps.import_export.importer.overlaps import Example, Overlaps
 from iotdb_cluster.apps.import_export.importer.parts import Progress, Source, SourcePart, all_parts
-from iotdb_cluster.apps.import_export.importer.points import POINT, Names, Points
+from iotdb_cluster.apps.import_export.importer.points import POINT, Names, Points, series_numbers
+from iotdb_cluster.apps.import_export.importer.repeats import Example
 from iotdb_cluster.apps.import_export.importer.series_types import SeriesTypes
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, ignore_row
 from iotdb_cluster.client.calls.device_calls import rows_in
 from iotdb_cluster.client.internal_session import InternalSession
-from iotdb_cluster.collisions.finding import value_keys
+from iotdb_cluster.collisions.finding import NO_ROWS, Keys, find_replaced, value_keys
 from iotdb_cluster.collisions.latest_values import LatestValues
 from iotdb_cluster.collisions.resolving import Rule, resolve_with
 from iotdb_cluster.collisions.sent_values import RowsWrite, SentValues
 from iotdb_cluster.collisions.stored_points import StoredPoints
+from iotdb_cluster.collisions.suspect_times import SuspectTimes
 from iotdb_cluster.storage.columns.numbering import Coded, hashes_of
 from iotdb_cluster.storage.columns.point_groups import point_groups
 from iotdb_cluster.storage.columns.runs import Positions
@@ -62,23 +66,29 @@ class RowMover:
         self._precision = precision
 
     def move(
-        self, sources: Sequence[Source], overlaps: Overlaps, directory: Path, on_progress: Callable[[Progress], None]
+        self,
+        sources: Sequence[Source],
+        suspects: SuspectTimes,
+        directory: Path,
+        on_progress: Callable[[Progress], None],
     ) -> Moves:
-        """Find the moves, and mark the new timestamps in `overlaps`. They are kept in a file in `directory`."""
+        """Find the moves, and mark the new timestamps in `suspects`. They are kept in a file in `directory`."""
         memory, rule = LatestValues(_MEMORY_MAX_BYTES), Rule(self._precision, moves=True, replaces=False)
         count = farthest = 0
         with tempfile.TemporaryFile(dir=directory) as file:
             runs, first_rows = _saved_points(sources, file, on_progress)
             shifts = np.memmap(directory / "shifts", np.int32, "w+", shape=first_rows[-1])
             for points in _in_order_of_time(runs):
-                write = _PointsWrite(points, self._names)
+                copies, originals = _copies_among(points, first_rows)
+                write = _PointsWrite(points[~np.isin(points["row"], copies)], self._names)
                 resolution = resolve_with(write, rule, memory, partial(self._fill, write))
                 for row, series, *_ in resolution.refused:
                     return Moves(sources, 0, 0, Example(series, write.times.item(row)))
                 resolution.remember()
                 if resolution.times is not None:
                     shifts[write.numbers] = own = resolution.times - write.times
-                    overlaps.mark(resolution.times[own != 0])
+                    shifts[copies] = shifts[originals]
+                    suspects.mark(resolution.times[own != 0])
                     count += int(np.count_nonzero(own))
                     farthest = max(farthest, int(own.max()))
         moved = [_MovedSource(source, shifts[first:]) for source, first in zip(sources, first_rows, strict=False)]
@@ -109,8 +119,7 @@ class _PointsWrite(RowsWrite):
         self.numbers, firsts, row_of = np.unique(points["row"], return_index=True, return_inverse=True)
         """The number of each row among those of all files."""
         super().__init__(_no_devices(len(firsts)), points["time"][firsts], points["rest_ns"][firsts].clip(0), 0)
-        keys = points["device"].astype(np.int64) << 32 | points["measurement"]
-        _, examples, series_of = np.unique(keys, return_index=True, return_inverse=True)
+        _, examples, series_of = np.unique(series_numbers(points), return_index=True, return_inverse=True)
         is_integer = ~np.isin(points["type"], [*DECIMALS, DataType.TEXT])
         values = np.where(is_integer, value_keys(points["value"]), points["value"])
         self._values = SentValues(row_of, Coded(list(map(names.series_of, points[examples])), series_of), values)
@@ -122,6 +131,43 @@ class _PointsWrite(RowsWrite):
 
     def point_keys(self) -> NDArray[np.int64]:
         return hashes_of(self._values.names) + self.times[self._values.rows]
+
+
+def _copies_among(points: Points, first_rows: Sequence[int]) -> tuple[Positions, Positions]:
+    """Return the numbers of the rows that repeat a row of an earlier file, and those of their originals.
+
+    Equal rows within one file are events of their own, as in `on`, `off`, `on`. So the second of them is a copy only if
+    an earlier file has two, too. `first_rows` has the number of each file's first row.
+    """
+    if np.ptp(np.searchsorted(first_rows, points["row"], "right")) == 0:
+        return NO_ROWS, NO_ROWS
+    numbers, row_of = np.unique(points["row"], return_inverse=True)
+    cells = _mixed(series_numbers(points))
+    for part in (points["time"], points["rest_ns"].clip(0), points["value"]):
+        cells = _mixed(cells + part)
+    contents = np.zeros(len(numbers), np.int64)
+    np.add.at(contents, row_of, cells)
+    _, occurrences = _first_of_equal_rows(contents, np.searchsorted(first_rows, numbers, "right"))
+    originals, earlier_files = _first_of_equal_rows(contents, occurrences)
+    is_copy = earlier_files > 0
+    return numbers[is_copy], numbers[originals[is_copy]]
+
+
+def _first_of_equal_rows(contents: Keys, groups: Positions) -> tuple[Positions, Positions]:
+    """Return for each row the first one with the same content and group, and the number of such rows before it."""
+    order, has_next = find_replaced(contents, groups)
+    places = np.arange(len(order))
+    begins = np.maximum.accumulate(np.where(np.roll(has_next, 1), 0, places))
+    place_of = order.argsort()
+    return order[begins][place_of], (places - begins)[place_of]
+
+
+def _mixed(keys: Keys) -> Keys:
+    """Return the hash SplitMix64 of each key. Sums of these hashes tell sets of keys apart."""
+    bits = keys.view(np.uint64)
+    bits = (bits ^ bits >> 30) * np.uint64(0xBF58476D1CE4E5B9)
+    bits = (bits ^ bits >> 27) * np.uint64(0x94D049BB133111EB)
+    return (bits ^ bits >> 31).view(np.int64)
 
 
 def _no_devices(count: int) -> Coded[str]:

@@ -11,7 +11,7 @@ from iotdb_cluster.apps.import_export.importer.columns import WHOLE
 from iotdb_cluster.apps.import_export.importer.fraction_columns import advice_on_fraction
 from iotdb_cluster.apps.import_export.importer.layout import TOOL, ImportOptions, quoted, shown
 from iotdb_cluster.apps.import_export.importer.lines.line_survey import LineSurvey
-from iotdb_cluster.apps.import_export.importer.overlaps import Repeats
+from iotdb_cluster.apps.import_export.importer.repeats import Repeats
 from iotdb_cluster.apps.import_export.importer.sources.table import ignore_row
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile, show_summer_time
 from iotdb_cluster.apps.import_export.importer.time_columns import YEAR_S, advice_on_start

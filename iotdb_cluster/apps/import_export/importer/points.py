@@ -8,8 +8,9 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.collisions.finding import find_replaced
-from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, Times
+from iotdb_cluster.collisions.finding import Keys, find_replaced
+from iotdb_cluster.collisions.suspect_times import hashed
+from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.schema import DataType
 
@@ -29,9 +30,7 @@ type Points = NDArray[Any]
 """Records that have at least the fields of `POINT`."""
 
 BUCKET_POINTS = 500_000
-HASH_BITS = 22
 _BUCKETS_MAX = 4_096
-_GOLDEN = np.uint64(0x9E3779B97F4A7C15)
 
 
 class Names:
@@ -64,19 +63,21 @@ def value_text(fingerprint: int, data_type: DataType) -> str:
     return str((bits.view(np.float64) if data_type in DECIMALS else bits).astype(NATIVE[data_type])).lower()
 
 
-def hashed(times: Times) -> NDArray[np.intp]:
-    return ((times.astype(np.uint64) * _GOLDEN) >> np.uint64(64 - HASH_BITS)).astype(np.intp)
+def series_numbers(points: Points) -> Keys:
+    """Return a number for each point that stands for its series."""
+    numbers: Keys = points["device"].astype(np.int64) << 32 | points["measurement"]
+    return numbers
 
 
 def last_points(
     batches: Iterable[Points],
     count_max: int,
     directory: Path,
-    on_replaced: Callable[[Points, Points], None] = lambda earlier, later: None,
+    on_repeats: Callable[[Points, int], None] = lambda points, replaced: None,
 ) -> Iterator[Points]:
     """Yield the last point of each series and time, in batches.
 
-    `on_replaced` gets the other points, and the points that replace them.
+    `on_repeats` gets the points that share a series and time, and the number of those that are left out.
 
     To bound the memory, the points are spread over temporary files by their hash, and each file is sorted alone.
     `count_max` is an upper bound on the number of points, which decides the number of files.
@@ -87,7 +88,7 @@ def last_points(
         for batch in filter(len, batches):
             record = batch.dtype
             # Reducing each batch keeps a bucket small even if all rows have the same time.
-            points = _reduced(batch, on_replaced)
+            points = _reduced(batch, on_repeats)
             places = hashed(points["time"] + points["device"]) % buckets
             order = np.argsort(places, kind="stable")
             used, begins = np.unique(places[order], return_index=True)
@@ -95,14 +96,13 @@ def last_points(
                 with Path(temporary, str(place)).open("ab") as file:
                     file.write(part.tobytes())
         for path in sorted(Path(temporary).iterdir()):
-            yield _reduced(np.fromfile(path, record), on_replaced)
+            yield _reduced(np.fromfile(path, record), on_repeats)
 
 
-def _reduced(points: Points, on_replaced: Callable[[Points, Points], None]) -> Points:
+def _reduced(points: Points, on_repeats: Callable[[Points, int], None]) -> Points:
     order, is_replaced = find_replaced(points["time"], points["device"], points["measurement"])
     points = points.take(order)
-    replaced = np.flatnonzero(is_replaced)
-    if not len(replaced):
+    if not is_replaced.any():
         return points
-    on_replaced(points.take(replaced), points.take(replaced + 1))
+    on_repeats(points.compress(is_replaced | np.roll(is_replaced, 1)), int(is_replaced.sum()))
     return points.compress(~is_replaced)

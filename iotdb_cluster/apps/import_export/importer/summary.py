@@ -21,9 +21,9 @@ from iotdb_cluster.apps.import_export.importer.layout import (
     time_options,
     types_option,
 )
-from iotdb_cluster.apps.import_export.importer.overlaps import Repeats
 from iotdb_cluster.apps.import_export.importer.part_columns import add_doubts_on_parts
 from iotdb_cluster.apps.import_export.importer.reader import Reader
+from iotdb_cluster.apps.import_export.importer.repeats import Repeats
 from iotdb_cluster.apps.import_export.importer.rounding import doubt_on_rounded
 from iotdb_cluster.apps.import_export.importer.series_types import type_for, unit_count
 from iotdb_cluster.apps.import_export.importer.sources.table import ignore_row

@@ -9,7 +9,6 @@ import pyarrow as pa
 
 from iotdb_cluster.apps.import_export.importer.cells.values import mask_of
 from iotdb_cluster.apps.import_export.importer.layout import STORED_AS
-from iotdb_cluster.apps.import_export.importer.overlaps import Overlaps
 from iotdb_cluster.apps.import_export.importer.parts import TimeFilter, Written
 from iotdb_cluster.apps.import_export.importer.points import OF_TABLE, POINT, Names, Points, no_points
 from iotdb_cluster.apps.import_export.importer.reader import Reader, Rows, Values
@@ -18,6 +17,7 @@ from iotdb_cluster.apps.import_export.importer.sources.table import ALL_ROWS, Ba
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.tables.arrow import TYPE_NAME
 from iotdb_cluster.collisions.finding import fingerprints
+from iotdb_cluster.collisions.suspect_times import SuspectTimes
 from iotdb_cluster.errors import RowsRefused, StatusCode
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.runs import Positions
@@ -47,8 +47,8 @@ class TablePart:
     def done(self) -> int:
         return self.rows.batch.done
 
-    def mark(self, overlaps: Overlaps) -> None:
-        """Report the timestamps of each device to `overlaps`, which looks for points that overwrite each other.
+    def mark(self, suspects: SuspectTimes) -> None:
+        """Report the timestamps of each device to `suspects`, which looks for points that overwrite each other.
 
         A row covers all series of its device, so the series need no timestamps of their own.
         """
@@ -61,7 +61,7 @@ class TablePart:
             devices = np.tile(self.names.numbers_of({column.device for column in columns.measured}), (len(used), 1))
         keys = (is_used.cumsum() - 1)[self.rows.keys]
         cell_count = sum(len(self.rows.batch.filled(column.place)[1]) for column in columns.measured)
-        overlaps.take(self.rows.times, keys, devices, cell_count)
+        suspects.take(self.rows.times, keys, devices, cell_count)
 
     def points(self, wanted: TimeFilter | None = None) -> Points:
         rows = self.rows if wanted is None else self.rows.take(np.flatnonzero(wanted(self.rows.times)))

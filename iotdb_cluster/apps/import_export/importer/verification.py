@@ -71,7 +71,7 @@ class _Comparison:
         self._verdict = Verdict()
 
     def run(self) -> Verdict:
-        for pairs in last_points(self._pairs_that_may_repeat(), self._plan.overlaps.points_max, self._job.directory):
+        for pairs in last_points(self._pairs_that_may_repeat(), self._plan.suspects.points_max, self._job.directory):
             self._count(pairs)
         return self._verdict
 
@@ -84,7 +84,7 @@ class _Comparison:
             pairs = read_back(self._session, self._with_real_names(points), self._plan.names)
             if is_rounded.any():
                 pairs["stored_type"][is_rounded & are_equal(pairs)] = _ROUNDED
-            may_repeat = self._plan.overlaps.are_marked(pairs["time"]) & bool(self._plan.repeats.points)
+            may_repeat = self._plan.suspects.are_marked(pairs["time"]) & bool(self._plan.repeats.points)
             self._count(pairs.compress(~may_repeat))
             yield pairs.compress(may_repeat)
 

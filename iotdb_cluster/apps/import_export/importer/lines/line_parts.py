@@ -10,7 +10,6 @@ from iotdb_cluster.apps.import_export.importer.lines.conversion import with_type
 from iotdb_cluster.apps.import_export.importer.lines.fields import Targets
 from iotdb_cluster.apps.import_export.importer.lines.line_file import LineFile
 from iotdb_cluster.apps.import_export.importer.lines.parsed import Cells
-from iotdb_cluster.apps.import_export.importer.overlaps import Overlaps
 from iotdb_cluster.apps.import_export.importer.parts import TimeFilter, Written
 from iotdb_cluster.apps.import_export.importer.points import POINT, Points
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow
@@ -20,6 +19,7 @@ from iotdb_cluster.apps.line_protocol.values import add_reason
 from iotdb_cluster.apps.line_protocol.writer import LineWriter, Outcome, check_permitted
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
+from iotdb_cluster.collisions.suspect_times import SuspectTimes
 from iotdb_cluster.storage.columns.frames import Mask, ranges
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.shapes import Shapes
@@ -71,8 +71,8 @@ class LinePart:
         self.excluded = excluded
         """The number of lines that have only skipped fields."""
 
-    def mark(self, overlaps: Overlaps, *, by_device: bool) -> None:
-        """Report the timestamps of these lines to `overlaps`, which looks for points that overwrite each other.
+    def mark(self, suspects: SuspectTimes, *, by_device: bool) -> None:
+        """Report the timestamps of these lines to `suspects`, which looks for points that overwrite each other.
 
         They are reported per series, because an export has one field after the other. Tables report the timestamps of
         whole devices, so an import that also has tables passes `by_device`.
@@ -83,7 +83,7 @@ class LinePart:
             keys = targets.series[self.cells.fields]
             owner_of_key = np.zeros((keys.max() + 1, 1), np.intp)
             owner_of_key[keys, 0] = owners
-            overlaps.take(self.times, keys, owner_of_key, len(keys))
+            suspects.take(self.times, keys, owner_of_key, len(keys))
 
     def points(self, wanted: TimeFilter | None = None) -> Points:
         targets = self._source.targets

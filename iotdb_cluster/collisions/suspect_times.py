@@ -1,24 +1,18 @@
-"""Counts the points that have the same series and time as another one, in bounded memory.
+"""Finds the timestamps at which points may collide, in input that is unsorted and too large for memory.
 
-The first pass over the files marks the timestamps that may occur twice. Most files have none. Otherwise, one more pass
-sorts the points at those timestamps.
+An import notes all its timestamps here in its first pass. Most files have no suspect ones, and need no other pass.
 """
-
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass
-from functools import partial
-from pathlib import Path
-from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.apps.import_export.importer.points import HASH_BITS, OF_TABLE, Names, Points, hashed, last_points
 from iotdb_cluster.collisions.finding import are_ascending, find_replaced
-from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.values import Times
-from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+
+_HASH_BITS = 22
+_GOLDEN = np.uint64(0x9E3779B97F4A7C15)
 
 _SPANS = 4
 """The number of time ranges that are kept for each device or series.
@@ -28,63 +22,8 @@ fill the gaps.
 """
 
 
-class Example(NamedTuple):
-    """A point that a message names as an example."""
-
-    series: str
-    time: int
-
-    def text(self, format_time: Callable[[int], str]) -> str:
-        return f"{path_text(self.series)} at {format_time(self.time)}"
-
-
-_NO_EXAMPLE = Example("", 0)
-
-
-@dataclass(slots=True)
-class Repeats:
-    """Counts the points that a later point of the same import replaces, by cause."""
-
-    points: int = 0
-    rows: int = 0
-    """An estimate of the table rows that lose a value, because the point that replaces it has another one.
-
-    In each batch, only the measurement that loses the most values is counted.
-    """
-    row_example: Example = _NO_EXAMPLE
-    rounded: int = 0
-    """The number of points of line protocol that collide only because the cluster's unit shortens their timestamps."""
-    rounded_example: Example = _NO_EXAMPLE
-    finer_unit: Precision = Precision.US
-    """The unit that would keep the points counted in `rounded` apart."""
-    corrected: int = 0
-    """The number of points of line protocol to which a later line with the very same timestamp gives another value."""
-    corrected_example: Example = _NO_EXAMPLE
-
-    def take(self, earlier: Points, later: Points, names: Names) -> None:
-        self.points += len(earlier)
-        differs = earlier["value"] != later["value"]
-        of_lines = (earlier["rest_ns"] != OF_TABLE) & (later["rest_ns"] != OF_TABLE)
-        is_rounded = of_lines & (earlier["rest_ns"] != later["rest_ns"])
-        if len(lost := earlier[of_lines & differs & ~is_rounded]):
-            if not self.corrected:
-                self.corrected_example = Example(names.series_of(lost[0]), int(lost["time"][0]))
-            self.corrected += len(lost)
-        if len(lost := earlier[differs & ~of_lines]):
-            if not self.rows:
-                self.row_example = Example(names.series_of(lost[0]), int(lost["time"][0]))
-            # A row has a point in each column, so count the column that loses most.
-            self.rows += int(np.unique(lost["measurement"], return_counts=True)[1].max())
-        if len(lost := earlier[is_rounded]):
-            if not self.rounded:
-                self.rounded_example = Example(names.series_of(lost[0]), int(lost["time"][0]))
-            self.rounded += len(lost)
-            if (lost["rest_ns"] // 1_000 == later["rest_ns"][is_rounded] // 1_000).any():
-                self.finer_unit = Precision.NS
-
-
-class Overlaps:
-    """Marks the timestamps at which a series may get two points, so that only those points need an exact count.
+class SuspectTimes:
+    """Marks the timestamps at which a series may get two points, so that only those points need to be compared.
 
     It keeps a few time spans for each *owner*, which is the number of a device or of a series.
     """
@@ -99,6 +38,10 @@ class Overlaps:
 
         `_firsts` has their starts. Without any timestamps, the ranges end before they begin.
         """
+
+    @property
+    def has_marks(self) -> bool:
+        return self._marks is not None
 
     def take(self, times: Times, keys: NDArray[np.intp], owners: NDArray[np.intp], points: int) -> None:
         """Mark the timestamps of a batch that may collide with another point.
@@ -155,20 +98,14 @@ class Overlaps:
     def mark(self, times: Times) -> None:
         """Note that these timestamps may occur twice."""
         if len(times):
-            self._marks = np.zeros(1 << HASH_BITS, np.bool_) if self._marks is None else self._marks
+            self._marks = np.zeros(1 << _HASH_BITS, np.bool_) if self._marks is None else self._marks
             self._marks[hashed(times)] = True
 
     def are_marked(self, times: Times) -> Mask:
         """True for the times that may occur twice."""
         return np.zeros(len(times), np.bool_) if self._marks is None else self._marks[hashed(times)]
 
-    def count(self, batches: Iterable[Points], names: Names, directory: Path) -> Repeats:
-        """Count the replaced points exactly.
 
-        `batches` has all points at marked timestamps, and is read only if there are such timestamps.
-        """
-        repeats = Repeats()
-        if self._marks is not None:
-            for _ in last_points(batches, self.points_max, directory, partial(repeats.take, names=names)):
-                pass
-        return repeats
+def hashed(times: Times) -> NDArray[np.intp]:
+    """Return a small hash of each timestamp, which spreads regular ones evenly."""
+    return ((times.astype(np.uint64) * _GOLDEN) >> np.uint64(64 - _HASH_BITS)).astype(np.intp)
