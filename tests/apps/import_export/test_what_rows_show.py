@@ -121,15 +121,47 @@ def test_equal_times_just_after_the_skipped_hour_get_no_advice_on_the_zone(read)
 def test_one_message_names_all_options(read):
     text = "time;a;b\n3/4/2024 10:00;1.002;1\n3/4/2024 11:00;1.003;ERR\n3/4/2024 11:00;1.004;3\n"
     message = refusal_of(read, text)
-    assert {"--decimal", "--null", "--keep-last", "--time-format"} <= set(re.findall(r"--[a-z-]+", message))
+    assert {"--decimal", "--null", "--keep-last", "--time-format"} <= options_in(message)
     assert 1 == message.count("Nothing was written")
     store = read(text, decimal=".", no_value=["ERR"], keep_last=True, time_format="dmy")
     assert {"a": [1.002, 1.004], "b": [1, 3]} == store.values
 
 
+def options_in(message):
+    return set(re.findall(r"--[a-z-]+", message))
+
+
+@pytest.mark.parametrize(("encoding", "heading"), [("cp1252", "Größe"), ("shift_jis", "温度、室内")])
+def test_a_wrong_encoding_hides_no_other_option(tmp_path, encoding, heading):
+    path = tmp_path / "a.csv"
+    path.write_bytes(f"time;{heading};b\n3/4/2024 10:00;1.002;1\n3/4/2024 10:00;1.003;ERR\n".encode(encoding))
+    message = refusal_of(imported, path)
+    assert {"--encoding", "--decimal", "--null", "--keep-last", "--time-format"} <= options_in(message)
+    assert (1, 1) == (message.count("Also, if it is read as cp1252, "), message.count("Nothing was written"))
+    store = imported(path, encoding=encoding, decimal=".", no_value=["ERR"], keep_all=True, time_format="dmy")
+    assert {heading: [1.002, 1.003], "b": [1]} == store.values
+    assert {"--encoding", "--prefix"} == options_in(refusal_of(imported, path, prefix=""))
+
+
+@pytest.mark.parametrize("text", ["time,größe\n2024-03-14 10:00,1\n", "m größe=1 1700000000000\n"])
+def test_a_file_is_never_stored_in_the_assumed_encoding(tmp_path, text):
+    (tmp_path / "a").write_bytes(text.encode("latin-1"))
+    assert {"--encoding"} == options_in(refusal_of(imported, tmp_path / "a"))
+
+
+def test_implausible_times_hide_no_other_option(read):
+    text = "time;a;b\n0;1.002;1\n600;1.003;ERR\n600;1.004;3\n"
+    message = refusal_of(read, text)
+    assert {"--start-time", "--decimal", "--null", "--keep-all"} <= options_in(message)
+    assert re.search("implausible time.*Also, if the times are read like this, ", message)
+    assert "--keep-all" not in refusal_of(read, text, keep_all=True)
+    store = read(text, start_time="2024-03-14 10:00", time_format="s", decimal=".", no_value=["ERR"], keep_all=True)
+    assert {"a": [1.002, 1.003, 1.004], "b": [1, 3]} == store.values
+
+
 def test_an_unreadable_row_does_not_hide_the_open_order_of_the_dates(read):
     message = refusal_of(read, file_of(["3/4/2024 10:00", "3/4/2024 10:01", "never"]))
-    assert {"--bad-rows", "--time-format"} <= set(re.findall(r"--[a-z-]+", message))
+    assert {"--bad-rows", "--time-format"} <= options_in(message)
 
 
 @pytest.mark.parametrize("placeholder", ["-", "n/a"])

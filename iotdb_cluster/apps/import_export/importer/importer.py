@@ -46,9 +46,10 @@ from iotdb_cluster.apps.import_export.importer.repeats import Repeats, count_rep
 from iotdb_cluster.apps.import_export.importer.restored_keys import check_tag_keys, propose_tag_keys
 from iotdb_cluster.apps.import_export.importer.series_types import SeriesTypes, settle_thousands
 from iotdb_cluster.apps.import_export.importer.series_units import SeriesUnits
-from iotdb_cluster.apps.import_export.importer.sources.containers import Spool, inputs_of
+from iotdb_cluster.apps.import_export.importer.sources.containers import Input, Spool, inputs_of
 from iotdb_cluster.apps.import_export.importer.sources.open_table import open_tables
 from iotdb_cluster.apps.import_export.importer.sources.table import Table, UnreadableRow, ignore_row, sample_of
+from iotdb_cluster.apps.import_export.importer.sources.text_file import UnknownEncoding, rewritten
 from iotdb_cluster.apps.import_export.importer.stray_words import check_words
 from iotdb_cluster.apps.import_export.importer.summary import notes_on_repeats, summarise
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile, show_summer_time
@@ -67,6 +68,8 @@ from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import name_of
 from iotdb_cluster.types.precision import Precision
 
+_ASSUMED_ENCODING = "cp1252"
+"""Stands in for an unknown encoding. It has the digits and separators of all the usual ones."""
 _REPEATS_LEFT_MAX = 0.05
 """Additional device columns solve the collisions if at most this share of the overwritten rows remains."""
 _MANY_REPEATS = 0.2
@@ -85,7 +88,8 @@ class Plan:
     types: SeriesTypes
     suspects: SuspectTimes
     repeats: Repeats
-    moved_rows: int = 0
+    moved_rows: int | None = None
+    """The number of rows that `--keep-all` moves, or None if no moves were computed."""
 
     def format_time(self, time: int) -> str:
         return (self.surveys[0].reader if self.surveys else self.line_surveys[0]).format_time(time)
@@ -172,15 +176,28 @@ def open_import(
                 for source in inputs_of(name, path, spool, options.member):
                     layout = Layout.of(source.name, options)
                     job.layouts.append(layout)
-                    for table, own in open_tables(source, layout, spool):
+                    for table, own in planner.open(source, layout):
                         if own is not layout:
                             job.layouts.append(own)
                         planner.add(table, own, zone)
             planner.finish(options, zone, is_zone_known=is_zone_known)
         except (ValueRefused, PathIllegal, MalformedInput) as error:
-            error.message = printable(error.message)
             job.refusal = error
+        if planner.unknown_encoding:
+            job.refusal = _after_encoding(planner.unknown_encoding, job.refusal)
+        if job.refusal:
+            job.refusal.message = printable(job.refusal.message)
         yield job
+
+
+def _after_encoding(unknown_encoding: UnknownEncoding, other: RequestError | None) -> ValueRefused:
+    """Join the refusal of an encoding with the one that was found when the file was read in spite of it."""
+    refusals = Refusals()
+    refusals.add(unknown_encoding.message)
+    if other:
+        refusals.assume(f"if it is read as {_ASSUMED_ENCODING}")
+        refusals.add(other.message)
+    return refusals.error()
 
 
 class _Planner:
@@ -212,6 +229,20 @@ class _Planner:
         self._line_files: list[LineFile] = []
         self._files: list[_File] = []
         self._candidates: dict[tuple[str, ...], Candidate] = {}
+        self.unknown_encoding: UnknownEncoding | None = None
+        """The refusal of the first file whose encoding is unknown. The plan must not be used if there is one."""
+
+    def open(self, source: Input, layout: Layout) -> list[tuple[Table | Path, Layout]]:
+        """Open the tables of a file. One of an unknown encoding is opened, too, to find the other options it needs."""
+        try:
+            return open_tables(source, layout, self._spool)
+        except UnknownEncoding as error:
+            self.unknown_encoding = self.unknown_encoding or error
+        path = rewritten(source.path, self._spool, lambda lines: lines.decode(_ASSUMED_ENCODING, "replace").encode())
+        try:
+            return open_tables(replace(source, path=path), layout, self._spool)
+        finally:
+            layout.encoding = ""  # That of the copy must not be shown as the file's.
 
     def add(self, table: Table | Path, layout: Layout, zone: str) -> None:
         """Add a file, and complete its layout from its first rows. A path in place of a table is line protocol."""
@@ -248,29 +279,33 @@ class _Planner:
             # This pass converts the values. Rows that it sets aside no longer decide the types of other series.
             plan = self._plan([each.reader for each in plan.surveys])
             self._show(plan)
-        # If the times are misread, the other checks would only find false reasons.
-        for survey in plan.surveys:
-            check_times(survey, options)
-        for line_survey in plan.line_surveys:
-            check_line_times(line_survey, options)
-        if (
-            options.keep_all
-            and (plan.repeats.rows or plan.repeats.rounded or plan.repeats.corrected)
-            and not plan.types.problems
-        ):
-            plan = self._with_moved_rows(plan)
-        self._check(plan, options, suggestion, unknown_zone=None if is_zone_known else zone)
+        refusals = Refusals()
+        with refusals.collecting(assumption="if the times are read like this"):
+            for survey in plan.surveys:
+                check_times(survey, options)
+            for line_survey in plan.line_surveys:
+                check_line_times(line_survey, options)
+        if options.keep_all and plan.repeats.loses_values and not plan.types.problems:
+            with refusals.collecting():
+                plan = self._with_moved_rows(plan)
+        self._check(plan, options, suggestion, refusals, unknown_zone=None if is_zone_known else zone)
         self._job.layouts[-1].notes += notes_on_repeats(plan.repeats, plan.format_time)
         self._job.plan = plan
 
     def _check(
-        self, plan: Plan, options: ImportOptions, suggestion: Sequence[str], *, unknown_zone: str | None
+        self,
+        plan: Plan,
+        options: ImportOptions,
+        suggestion: Sequence[str],
+        refusals: Refusals,
+        *,
+        unknown_zone: str | None,
     ) -> None:
-        """Raise one `ValueRefused` with all reasons why a plan is in doubt.
+        """Raise one `ValueRefused` with all reasons why a plan is in doubt, after those that `refusals` has already.
 
         `unknown_zone` is the default zone, if that is only the machine's present offset.
         """
-        layouts, refusals = self._job.layouts, Refusals()
+        layouts = self._job.layouts
         has_choice = options.device_columns is None and not options.series_column
         for problem in plan.types.problems[:1]:
             refusals.add(problem)
@@ -289,7 +324,8 @@ class _Planner:
             check_tag_keys(plan.surveys, self._paths)
             check_results(plan.surveys)
             check_tags(plan.surveys, layouts, is_guessed=has_choice and not options.form)
-            if not options.keep_last:
+            # If another reason has kept --keep-all from moving the rows, they still repeat, but need no other option.
+            if not options.keep_last and not (options.keep_all and plan.moved_rows is None):
                 check_repeats(plan.surveys, plan.repeats, suggestion)
             if not (options.keep_last or options.keep_all):
                 check_line_repeats(plan.line_surveys, plan.repeats)

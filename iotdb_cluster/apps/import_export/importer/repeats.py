@@ -48,6 +48,10 @@ class Repeats:
     """The number of points of line protocol to which a later line with the very same timestamp gives another value."""
     corrected_example: Example = _NO_EXAMPLE
 
+    @property
+    def loses_values(self) -> bool:
+        return bool(self.rows or self.rounded or self.corrected)
+
     def take(self, points: Points, replaced: int, names: Names) -> None:
         """Count some points that share their series and timestamp with others, of which `replaced` do not remain."""
         self.points += replaced

@@ -178,7 +178,7 @@ def notes_on_repeats(repeats: Repeats, format_time: Callable[[int], str]) -> Ite
         yield f"rounded timestamps overwrite {counted(repeats.rounded, 'point')}, such as {example}"
     if repeats.corrected:
         yield f"later lines with the same timestamp change {counted(repeats.corrected, 'point')}"
-    if repeats.points and not (repeats.rows or repeats.rounded or repeats.corrected):
+    if repeats.points and not repeats.loses_values:
         yield f"repeated with the same value: {counted(repeats.points, 'point')}"
 
 

@@ -37,6 +37,10 @@ _STRING_OR_LEADING_MARK = re.compile(rb'("[^"]*+")|(?<![^\n])(?:\xef\xbb\xbf)+')
 _LINE_RANGE = re.compile(r"\s*([0-9]{1,18})(-([0-9]{0,18}))?\s*")
 
 
+class UnknownEncoding(ValueRefused):
+    """The refusal of a text that is not UTF-8, and whose encoding neither an option nor a byte order mark names."""
+
+
 def as_utf_8(path: Path, layout: Layout, spool: Spool) -> Path:
     """Return the file itself, or a copy in UTF-8 with line feeds in which the skipped lines are empty.
 
@@ -124,7 +128,7 @@ def _check_utf_8(path: Path, head: bytes, name: str) -> None:
                 word = found[0].encode(errors="surrogateescape")
                 choices = [f"--encoding '{each}' ({shown(word.decode(each, 'replace'))})" for each in _COMMON_ENCODINGS]
                 line += text.count("\n", 0, found.start())
-                raise ValueRefused(
+                raise UnknownEncoding(
                     f"{name}, line {line}: is not UTF-8. Pass the encoding in which its text is right, such as "
                     f"{', '.join(choices)}. If only some lines are damaged, pass --encoding '{UTF_8}'. "
                     "Nothing was written"
