@@ -222,7 +222,7 @@ def pivoted(*rows, result="_result", tags="_measurement,hall", fields="hum,temp"
 def test_the_strings_of_the_group_key_are_tags(read, title, form):
     store = read(title + pivoted("10:00:00Z,air,north,40,20", "11:00:00Z,air,south,70,5"), form=form)
     assert {"air.north.hum": [40], "air.north.temp": [20], "air.south.hum": [70], "air.south.temp": [5]} == store.values
-    assert ([] if title else [("hall",)]) == list(store.owners.values())
+    assert [("hall",)] == list(store.owners.values())
 
 
 def test_a_table_without_a_measurement_is_divided_by_its_group_key(read):

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from iotdb_cluster.apps.import_export.importer.collector_paths import CollectorPaths
 from iotdb_cluster.apps.import_export.importer.device_columns import Candidate, find_devices, names_repeat
+from iotdb_cluster.apps.import_export.importer.device_tags import DeviceTags
 from iotdb_cluster.apps.import_export.importer.id_columns import NARROW_COLUMNS_MAX, IdColumn, possible_ids
 from iotdb_cluster.apps.import_export.importer.influx_tags import InfluxTags
 from iotdb_cluster.apps.import_export.importer.joined_files import tables_of_parts
@@ -129,6 +130,7 @@ class ImportJob:
     directory: Path
     units: SeriesUnits
     tags: InfluxTags
+    device_tags: DeviceTags
     layouts: list[Layout] = field(default_factory=list)
     """The layout of each file. After a refusal, the layouts have what was found until then."""
     plan: Plan | None = None
@@ -168,7 +170,9 @@ def open_import(
     """
     with temporary_directory("iotdb-import-") as directory:
         paths = CollectorPaths(session)
-        job = ImportJob(Path(directory), SeriesUnits(unit_session), InfluxTags(paths, options.prefix))
+        job = ImportJob(
+            Path(directory), SeriesUnits(unit_session), InfluxTags(paths, options.prefix), DeviceTags(paths)
+        )
         spool = Spool(job.directory, unpacked_max_bytes, lambda done: on_progress(Progress(done, 0)))
         planner = _Planner(job, spool, paths, session, unit_session, on_progress, skip_bad=skip_bad)
         try:
@@ -289,6 +293,7 @@ class _Planner:
             with refusals.collecting():
                 plan = self._with_moved_rows(plan)
         self._check(plan, options, suggestion, refusals, unknown_zone=None if is_zone_known else zone)
+        self._job.device_tags.check(plan.surveys, self._job.layouts)
         self._job.layouts[-1].notes += notes_on_repeats(plan.repeats, plan.format_time)
         self._job.plan = plan
 

@@ -138,6 +138,7 @@ def load(
         raise CommandRefused("this cluster has none of the series that the import has written; run it without --resume")
     store_tag_keys(plan.surveys, session)
     job.tags.store(session)
+    job.device_tags.store(session)
     with ExitStack() as opened:
         bad = BadRows(None if bad_rows is None else opened.enter_context(_created(bad_rows)))
         loader = _Loader(plan, session, bad, state_file, on_progress)
