@@ -11,8 +11,8 @@ from iotdb_cluster.apps.copying.calls import ClusterCalls, state_of
 from iotdb_cluster.apps.copying.live_database import LiveDatabase
 from iotdb_cluster.cli.options import say
 from iotdb_cluster.cli.progress_bar import ProgressBar
-from iotdb_cluster.cluster.controllers.retention.expiry import expiry_of, has_ttl
 from iotdb_cluster.cluster.metagroup.databases.time_base import TOLERANCE_MS
+from iotdb_cluster.cluster.metagroup.expired_times import expiry_of, has_ttl
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.types.messages.wording import plural
 from iotdb_cluster.types.paths import check_database, is_prefix

@@ -13,7 +13,6 @@ from hashlib import blake2b
 from iotdb_cluster.apps.backup.parts import BackupPart, expired_times, incomplete_records
 from iotdb_cluster.apps.backup.saved_rows import files_within, renamed_path
 from iotdb_cluster.apps.copying.live_database import LiveDatabase, SeriesTypes
-from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
 from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import (
     MENDED_MAX,
@@ -21,6 +20,7 @@ from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import (
     RangesChanged,
     SeriesTimes,
 )
+from iotdb_cluster.cluster.metagroup.expired_times import expiry_in
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.sql.times import UNITS_NS
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, series_path, split_series

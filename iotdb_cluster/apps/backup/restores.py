@@ -19,13 +19,13 @@ from iotdb_cluster.apps.backup.saved_rows import renamed_path, runs_in, saved_ro
 from iotdb_cluster.apps.copying.calls import Calls, state_of
 from iotdb_cluster.apps.copying.progress import Progress
 from iotdb_cluster.apps.copying.write_calls import block_calls, series_calls
-from iotdb_cluster.cluster.controllers.retention.expiry import expired_until, expiry_in, expiry_of
-from iotdb_cluster.cluster.controllers.retention.query_reports import error_of, is_stopped
 from iotdb_cluster.cluster.metagroup.backups import AccountsRestored, Origin, RestoreBegun, RestoreDone, encode_step
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import IncompleteRangesChanged, RulesAdded
 from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import RangesChanged
+from iotdb_cluster.cluster.metagroup.expired_times import expired_until, expiry_in, expiry_of
+from iotdb_cluster.cluster.metagroup.query_errors import error_of, is_stopped
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.topology.placement import ALL_GROUPS

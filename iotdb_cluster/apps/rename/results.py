@@ -12,8 +12,8 @@ from itertools import groupby
 from iotdb_cluster.apps.rename.calls import RenameCalls, Schemas
 from iotdb_cluster.apps.rename.path_moves import PathMove
 from iotdb_cluster.apps.rename.stages import SeriesPair, renamed
-from iotdb_cluster.cluster.controllers.retention.pending_windows import statement_of
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.query_statements import statement_of
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest, RenameResponse, ResultColumn
 from iotdb_cluster.protocol.payloads.schemas import encode_schemas

@@ -5,13 +5,13 @@ from hashlib import blake2b
 
 from iotdb_cluster.apps.rename.calls import RenameCalls
 from iotdb_cluster.apps.rename.stages import Stage
-from iotdb_cluster.cluster.controllers.retention.expiry import has_ttl
 from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import (
     RANGES_MAX,
     IncompleteRecord,
     RangesChanged,
     SeriesTimes,
 )
+from iotdb_cluster.cluster.metagroup.expired_times import has_ttl
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest
 from iotdb_cluster.sql.names import current_path_text

@@ -5,7 +5,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.controllers.retention.expiry import has_ttl
+from iotdb_cluster.cluster.metagroup.expired_times import has_ttl
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.group_client import GroupClient

@@ -2,7 +2,8 @@
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.clocks.guarded_time import guarded_time_ns
-from iotdb_cluster.cluster.controllers.retention.expiry import expire_plan, expiry_of, has_ttl, needs_guard
+from iotdb_cluster.cluster.controllers.retention.expiry import expire_plan, needs_guard
+from iotdb_cluster.cluster.metagroup.expired_times import expiry_of, has_ttl
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context

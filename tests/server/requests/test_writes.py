@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 from iotdb_cluster.clock import Deadline, MonotonicClock
-from iotdb_cluster.cluster.controllers.retention.expiry import expired_until
+from iotdb_cluster.cluster.metagroup.expired_times import expired_until
 from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView

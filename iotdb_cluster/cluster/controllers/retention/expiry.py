@@ -16,6 +16,7 @@ from iotdb_cluster.cluster.controllers.clocks.guarded_time import guarded_time_n
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.metagroup.databases.time_base import TimeBase
+from iotdb_cluster.cluster.metagroup.expired_times import expiry_in, expiry_of, has_ttl
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.raft.events import Propose
@@ -27,10 +28,7 @@ from iotdb_cluster.protocol.payloads.moves import in_slots
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.entries import Payload
-from iotdb_cluster.types.paths import is_prefix
-from iotdb_cluster.types.patterns import BELOW
-from iotdb_cluster.types.plans import FOR_EVER, ExpirePlan
-from iotdb_cluster.types.precision import LEAST_TIME, Precision
+from iotdb_cluster.types.plans import ExpirePlan
 from iotdb_cluster.types.ttl_rules import expired_for
 
 log = structlog.get_logger()
@@ -39,35 +37,12 @@ STARTING_CHECK_MS = 1_000
 """The interval between checks while the node does not know the TTLs yet, in place of the regular interval."""
 
 
-def expired_until(wall_ns: int, ttl_ms: int, precision: Precision) -> int:
-    """Return the last timestamp that has expired under a TTL, or `LEAST_TIME` if points never expire."""
-    if ttl_ms == FOR_EVER:
-        return LEAST_TIME
-    return max(LEAST_TIME, precision.from_ns(wall_ns) - ttl_ms * precision.per_ms - 1)
-
-
-def expiry_of(state: MetaState, wall_ns: int) -> dict[str, int]:
-    """Return the last expired timestamp at the wall-clock time `wall_ns`, for each device or pattern that has a TTL."""
-    return {rule: expired_until(wall_ns, ttl_ms, state.precision) for rule, ttl_ms in state.ttl_rules.items()}
-
-
-def expiry_in(database: str, expiry: Mapping[str, int]) -> dict[str, int]:
-    """Return the last expired timestamps for one database, keyed by the devices and patterns within it."""
-    rules = {database, database + BELOW, *(rule for rule in expiry if is_prefix(database, rule))}
-    return {rule: expired_for(rule, expiry) for rule in sorted(rules)}
-
-
 def expire_plan(state: MetaState, database: str, expiry: Mapping[str, int]) -> ExpirePlan:
     times = expiry_in(database, expiry)
     until = min(times.values())
     if until == max(times.values()):
         return ExpirePlan(database, until)
     return ExpirePlan(database, until, tuple(times.items()), allows_exceptions=True)
-
-
-def has_ttl(state: MetaState, database: str) -> bool:
-    """Return True if some devices of the database have a finite TTL."""
-    return bool(state.ttls) and max(expiry_in(database, expiry_of(state, 0)).values()) != LEAST_TIME
 
 
 def has_points_at_stake(state: MetaState, groups: DataGroups, base: TimeBase) -> bool:

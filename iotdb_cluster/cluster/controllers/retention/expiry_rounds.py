@@ -5,8 +5,9 @@ from collections.abc import Awaitable, Callable
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.controllers.retention.expiry import has_ttl, needs_guard
+from iotdb_cluster.cluster.controllers.retention.expiry import needs_guard
 from iotdb_cluster.cluster.controllers.retention.expiry_holds import ExpiryHolds
+from iotdb_cluster.cluster.metagroup.expired_times import has_ttl
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context

@@ -3,8 +3,8 @@
 from datetime import UTC
 
 from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.query_errors import error_of
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.dates.datetimes import time_text
@@ -35,25 +35,6 @@ _CAUSES = {
     LossCause.MIX_CONFIRMED: "notice: it is confirmed that the query means this: {}",
     LossCause.OLD_ZONE_RULES: "its days began at another time than midnight, because the rules of {} were outdated",
 }
-
-
-def is_stopped(state: MetaState, query: ContinuousQuery) -> bool:
-    """True if the creator of the query was dropped. The main account has no identity, and cannot be dropped."""
-    return bool(query.identity) and not state.accounts.has_user(query.user, query.identity)
-
-
-def error_of(state: MetaState, query: ContinuousQuery) -> str:
-    """Return the present error of a query, or an empty string.
-
-    A query whose creator was dropped has an error at once, not only when its next window is due.
-    """
-    if is_stopped(state, query):
-        has_namesake = state.accounts.user(query.user) is not None
-        fate = "is not the present user of that name" if has_namesake else "was dropped"
-        return f"its creator {query.user} {fate}: take it over with ALTER CQ {query.name} OWNER TO CURRENT_USER"
-    if query.error or query.waiting is None:
-        return query.error
-    return query.waiting.reason
 
 
 def reason_of(loss: Loss) -> str:

@@ -7,9 +7,9 @@ import structlog
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.clocks.agreed_time import StepWatch, agreed_time_ns
-from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in, expiry_of
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.metagroup.databases.time_base import RECORD_INTERVAL_MS, TOLERANCE_MS, KnownBase, TimeBase
+from iotdb_cluster.cluster.metagroup.expired_times import expiry_in, expiry_of
 from iotdb_cluster.cluster.metagroup.member import plan_of
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context

@@ -4,8 +4,8 @@ from collections.abc import Iterable
 from functools import cache
 
 from iotdb_cluster.cluster.controllers.clocks.guarded_time import guarded_time_ns
-from iotdb_cluster.cluster.controllers.retention.expiry import expiry_of, has_ttl
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.expired_times import expiry_of, has_ttl
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpiries
 from iotdb_cluster.server.requests.continuous.results import Expiry

@@ -6,7 +6,7 @@ The query is bound with the code that its runs use, so the answer cannot differ 
 from collections.abc import Sequence
 from dataclasses import replace
 
-from iotdb_cluster.cluster.controllers.retention.pending_windows import statement_of
+from iotdb_cluster.cluster.metagroup.query_statements import statement_of
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.protocol.payloads.renames import RenameResponse, ResultColumn

@@ -11,9 +11,9 @@ from functools import partial
 import structlog
 
 from iotdb_cluster.cluster.controllers.retention.continuous_queries import RunResult
-from iotdb_cluster.cluster.controllers.retention.pending_windows import statement_of
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.query_statements import statement_of
 from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import TooManySeries, TypeChanged
 from iotdb_cluster.protocol.payloads.plans import encode_plan

@@ -24,11 +24,12 @@ from functools import reduce
 
 import numpy as np
 
-from iotdb_cluster.cluster.controllers.retention.pending_windows import first_changed, first_needed, statement_of
+from iotdb_cluster.cluster.controllers.retention.pending_windows import first_changed, first_needed
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import REOPENED_MAX
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import EVERY_DEVICE, ContinuousQuery, Reopened
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import RunNotes
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.query_statements import statement_of
 from iotdb_cluster.errors import NoLeader, RequestError, StatusCode, TooManySeries, ValueRefused
 from iotdb_cluster.server.query.functions.aggregates import AGGREGATES
 from iotdb_cluster.server.query.functions.options import ExpressionRefused

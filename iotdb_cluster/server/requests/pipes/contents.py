@@ -12,8 +12,8 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.cluster.controllers.clocks.guarded_time import without_jumps_ns
-from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in, expiry_of
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
+from iotdb_cluster.cluster.metagroup.expired_times import expiry_in, expiry_of
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.server.query.scan.device_kinds import schema_versions
 from iotdb_cluster.server.query.scan.devices import PAGE_CELLS, DeviceCursor

@@ -5,9 +5,8 @@ from typing import assert_never
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.clocks.agreed_time import agreed_time_ns
-from iotdb_cluster.cluster.controllers.retention.expiry import has_ttl
-from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows, statement_of
-from iotdb_cluster.cluster.controllers.retention.query_reports import error_of, is_stopped, reason_of
+from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows
+from iotdb_cluster.cluster.controllers.retention.query_reports import reason_of
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
     ContinuousQueryAdded,
@@ -16,7 +15,10 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
     ContinuousQueryTakenOver,
     LossesCleared,
 )
+from iotdb_cluster.cluster.metagroup.expired_times import has_ttl
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
+from iotdb_cluster.cluster.metagroup.query_errors import error_of, is_stopped
+from iotdb_cluster.cluster.metagroup.query_statements import statement_of
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import ChangeRunning, MetadataRefused, NoLeader, OutcomeUnknown, PathNotFound, RequestError
 from iotdb_cluster.server.query.answer import Answer, Cell, table_answer

@@ -10,7 +10,7 @@ from math import isnan
 from typing import NamedTuple, cast
 
 from iotdb_cluster.cluster.controllers.retention.dependants import Dependants
-from iotdb_cluster.cluster.controllers.retention.pending_windows import statement_of
+from iotdb_cluster.cluster.metagroup.query_statements import statement_of
 from iotdb_cluster.server.query.functions.aggregates import AGGREGATES, kind_of_aggregate
 from iotdb_cluster.server.query.functions.constants import COMPARING, with_typed_constants
 from iotdb_cluster.server.query.functions.options import ExpressionRefused

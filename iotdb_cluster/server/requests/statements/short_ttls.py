@@ -5,8 +5,9 @@ governs devices that the query may read later, if the two did not fit before eit
 """
 
 from iotdb_cluster.cluster.controllers.retention.expiry_holds import shortest_ttl_ms
-from iotdb_cluster.cluster.controllers.retention.pending_windows import first_needed, statement_of
+from iotdb_cluster.cluster.controllers.retention.pending_windows import first_needed
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.query_statements import statement_of
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.server.query.node_parts import NodeParts

@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.cluster.controllers.retention.expiry import expired_until
 from iotdb_cluster.cluster.controllers.retention.expiry_holds import ExpiryHolds
 from iotdb_cluster.cluster.metagroup.databases.ttls import Ttls
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries
@@ -13,6 +12,7 @@ from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
 from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
 from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
 from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingResults
+from iotdb_cluster.cluster.metagroup.expired_times import expired_until
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.formats import NEWEST_FORMAT

@@ -6,7 +6,8 @@ from unittest.mock import PropertyMock, patch
 import pytest
 
 from iotdb_cluster import zone_rules
-from iotdb_cluster.cluster.controllers.retention import pending_windows, query_zones
+from iotdb_cluster.cluster.controllers.retention import query_zones
+from iotdb_cluster.cluster.metagroup import query_statements
 from iotdb_cluster.types.dates import recorded_zones
 from iotdb_cluster.types.dates.clock_changes import LISTED_S, ClockChange
 from iotdb_cluster.types.dates.recorded_zones import RecordedZone
@@ -31,8 +32,8 @@ def install(monkeypatch):
     """Gives all nodes a version of the rules. The system's files keep the old one."""
 
     def forget():
-        pending_windows._parsed.cache_clear()
-        pending_windows._zone_of.cache_clear()
+        query_statements._parsed.cache_clear()
+        query_statements._zone_of.cache_clear()
 
     def installed(version, zone):
         monkeypatch.setattr(zone_rules, "_loaded", {ZONE: zone})
@@ -40,7 +41,7 @@ def install(monkeypatch):
             monkeypatch.setattr(module, "rules_version", lambda: version)
         forget()
 
-    for module in (pending_windows, query_zones):
+    for module in (query_statements, query_zones):
         monkeypatch.setattr(module, "zone_of_format_7", lambda name: OLD_RULES)
     yield installed
     forget()
@@ -95,7 +96,7 @@ def test_past_windows_stay_and_later_ones_follow_the_new_rules(install, hours, i
     (loss,) = scene.rows("SHOW CQ LOSSES")
     assert ("daily", f"because the rules of {ZONE} were outdated") == (loss[1], loss[-1].rpartition(", ")[2])
 
-    schedule = pending_windows.statement_of(scene.queries.named("daily"), scene.leader().node.cluster.state.precision)
+    schedule = query_statements.statement_of(scene.queries.named("daily"), scene.leader().node.cluster.state.precision)
     today = schedule.schedule.window_at(scene.first_midnight + 6 * DAY_MS)
     lengths = [
         (schedule.schedule.end_of(day) - schedule.schedule.start_of(day)) // HOUR_MS for day in (today, today + 1)
