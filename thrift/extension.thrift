@@ -740,7 +740,7 @@ service ClientExtension extends rpc.TSIService {
    * Without `withRows`, which may be absent too, the state lacks the rows of the tables without time.
    */
   CatalogAnswer backupCatalog(1: i64 sessionId, 2: bool withRows)
-  OfferAnswer backupOffer(1: i64 sessionId, 2: string database, 3: i32 preferredNode, 4: i32 bucket, 5: bool isPaged)
+  OfferAnswer backupOffer(1: i64 sessionId, 2: string database, 3: i32 preferredNode, 4: i32 bucket)
   /** Since format 9. Passes a request of `listPeriods` on to the node of an offer. */
   binary backupPeriods(1: i64 sessionId, 2: i32 node, 3: binary request)
   binary backupRead(1: i64 sessionId, 2: i32 node, 3: string path, 4: i64 offset)

@@ -244,7 +244,7 @@ class RunningCluster:
 
     def _new_offer(self, path: str, bucket: int) -> _Offer:
         group = self.state.group_of_bucket(path, bucket)
-        answer = self._calls.call("backupOffer", path, self.preferred.get(group, 0), bucket or None, True)
+        answer = self._calls.call("backupOffer", path, self.preferred.get(group, 0), bucket or None)
         self.preferred[group] = answer.node
         history = self._history_of(answer.node, answer.snapshot)
         slots = slots_in(history.manifest.context)
@@ -262,7 +262,7 @@ class RunningCluster:
 
     async def _helper(self, path: str, bucket: int, node: int, offer: RemoteHistory) -> RemoteHistory:
         self._silent.add(node)
-        answer = self._calls.call("backupOffer", path, node, bucket or None, True)
+        answer = self._calls.call("backupOffer", path, node, bucket or None)
         history = self._history_of(answer.node, answer.snapshot)
         # The directory names the group. After a move, the indexes would be those of another log.
         if answer.node != node or history.directory != offer.directory:

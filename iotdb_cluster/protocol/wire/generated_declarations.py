@@ -273,7 +273,7 @@ SERVICES: dict[str, Any] = {
         'pipeRows': (((1, 'sessionId', 10, False, None), (2, 'sender', ('binary',), False, None), (3, 'rows', ('binary',), False, None)), ((0, 'success', 'PipeAnswer', False, None),)),
         'pipeRemovals': (((1, 'sessionId', 10, False, None), (2, 'sender', ('binary',), False, None), (3, 'removals', ('binary',), False, None)), ((0, 'success', 'PipeAnswer', False, None),)),
         'backupCatalog': (((1, 'sessionId', 10, False, None), (2, 'withRows', 2, False, None)), ((0, 'success', 'CatalogAnswer', False, None),)),
-        'backupOffer': (((1, 'sessionId', 10, False, None), (2, 'database', 11, False, None), (3, 'preferredNode', 8, False, None), (4, 'bucket', 8, False, None), (5, 'isPaged', 2, False, None)), ((0, 'success', 'OfferAnswer', False, None),)),
+        'backupOffer': (((1, 'sessionId', 10, False, None), (2, 'database', 11, False, None), (3, 'preferredNode', 8, False, None), (4, 'bucket', 8, False, None)), ((0, 'success', 'OfferAnswer', False, None),)),
         'backupPeriods': (((1, 'sessionId', 10, False, None), (2, 'node', 8, False, None), (3, 'request', ('binary',), False, None)), ((0, 'success', ('binary',), False, None),)),
         'backupRead': (((1, 'sessionId', 10, False, None), (2, 'node', 8, False, None), (3, 'path', 11, False, None), (4, 'offset', 10, False, None)), ((0, 'success', ('binary',), False, None),)),
         'relayDispute': (((1, 'sessionId', 10, False, None), (2, 'node', 8, False, None), (3, 'request', ('binary',), False, None)), ((0, 'success', ('binary',), False, None),)),

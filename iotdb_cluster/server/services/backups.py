@@ -97,13 +97,7 @@ class BackupService:
         return structs.CatalogAnswer(state=encode_state(state), nodes=nodes)
 
     async def offer(
-        self,
-        session_id: int,
-        database: str,
-        preferred: int,
-        bucket: int | None,
-        is_paged: bool | None,
-        session: Session,
+        self, session_id: int, database: str, preferred: int, bucket: int | None, session: Session
     ) -> structs.OfferAnswer:
         """Make one replica of a database flush all acknowledged writes, and return the list of its files for a backup.
 
@@ -112,7 +106,7 @@ class BackupService:
 
         Each replica has different files. The `preferred` node is asked first, because an earlier backup already has
         most of its files. A negated identifier names a node to ask last. The response leaves the list of files to
-        `list_periods`. Each supported release asks for that with `is_paged`, so the flag is ignored.
+        `list_periods`.
         """
         with audited("CopyDatabase", database, session.user, session.login.address):
             deadline, me = self._admitted(session), self._context.me.identifier
