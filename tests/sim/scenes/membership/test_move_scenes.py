@@ -193,8 +193,8 @@ def test_files_of_released_slots_go_at_once() -> None:
 def test_a_node_that_joins_gets_its_share_with_what_is_in_it() -> None:
     """A slot goes from the group {A,B,C} to {N,A,B}, and then the old group releases it.
 
-    If two groups of a node shared their files, one copy of three would be left. See docs/internals/moves.md, "Separate
-    data".
+    If two groups of a node shared their files, one copy of three would be left. See docs/internals/moves.md, "Moving
+    slots".
     """
     scene = MovingScene().boot()
     scene.write_everywhere()
