@@ -81,6 +81,7 @@ class WaysIn:
     def __init__(self, node, http, opened: ExitStack):
         self.http, self.address = http, node.client_address
         self.session = opened.enter_context(Session([self.address], time_zone="UTC"))
+        self.session_2020 = opened.enter_context(Session([self.address], time_zone="UTC", dialect="2020"))
         self.cursor = opened.enter_context(dbapi.connect([self.address], time_zone="UTC")).cursor()
         self.current = opened.enter_context(current_session(node, zoneId="UTC"))
         self.generated = opened.enter_context(rig.stock("ClientExtension", self.address))
@@ -172,6 +173,7 @@ class WaysIn:
     def for_deletions(self):
         """Each deletes the points up to a time."""
         yield Way("Session.delete_data", TOOL, partial(self._in_python, self.session.delete_data))
+        yield Way("Session.delete_data", TOOL, partial(self._in_python, self.session_2020.delete_data), "2020 dialect")
         yield Way(
             f"{V2020}deleteData",
             GENERATED,
