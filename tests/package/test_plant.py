@@ -7,6 +7,7 @@ import csv
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 import time
@@ -17,7 +18,7 @@ import pytest
 
 from iotdb_cluster.apps.backup.archive import open_archive
 from tests.package.building import PYTHON_HOME
-from tests.package.containers import network_of, on_host, wait_until
+from tests.package.containers import network_of, wait_until
 from tests.package.sensors import DIRECT, PUBLISHED, START_MS
 from tests.project.pages import PROJECT
 
@@ -72,7 +73,7 @@ def test_the_previous_release_upgrades_node_by_node(base, previous_package, pack
         *nodes, server = machines
         first = nodes[0]
         for node in nodes:
-            on_host("cp", "-a", "--parents", PYTHON_HOME, node.root)
+            shutil.copytree(PYTHON_HOME, node.root / PYTHON_HOME.relative_to("/"), symlinks=True)
             install(node, previous_package)
         set_up_nodes(nodes)
         set_up_subscriber(first, server)
