@@ -106,7 +106,7 @@ class Controllers:
             removed,
         )
         self.agreed_clock = AgreedClock(context, cluster)
-        self.disputes = DisputeRequests(groups, self.repairs.replace_range, self.maker.hooks.receiver.reports)
+        self.disputes = DisputeRequests(groups, self.repairs.choices.replace_range, self.maker.hooks.receiver.reports)
         self.replicas: ReplicaController = ReplicaController(*shared, self.maker, self.repairs.is_damaged)
         self.loop = ControlLoop(
             *shared, self.replicas, self.copies, moves, readers, offered_files, introductions, series_room, self.gate

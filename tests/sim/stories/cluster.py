@@ -178,7 +178,7 @@ class Cluster(MovingScene):
         """A repair keeps the answers right, so it would hide a file that we have written wrongly."""
         for node in self.nodes:
             may_repair = node.damaged or node in self.with_wrong_values
-            if node.is_alive and node.node._controllers.repairs._repairs and not may_repair:
+            if node.is_alive and node.node._controllers.repairs._damaged.repair_counts and not may_repair:
                 raise Unhealthy(f"{node.place} has repaired a replica that no step has damaged")
             for member in self.replicas([node]):
                 for path, damage in member.store.files.place.health.damaged.items():

@@ -7,7 +7,7 @@ import pytest
 
 from iotdb_cluster.apps.disputes.replicas import Replicas
 from iotdb_cluster.apps.disputes.resolution import Resolution
-from iotdb_cluster.cluster.controllers.repairs import repair, whole_periods
+from iotdb_cluster.cluster.controllers.repairs import choices, repair, whole_periods
 from iotdb_cluster.cluster.datagroup.flushing import Flusher
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
 from iotdb_cluster.errors import Busy, CommandRefused
@@ -119,7 +119,7 @@ def test_a_continuous_query_follows_a_choice(failures, monkeypatch):
             raise refusals.pop()
         return continuous_query_plan(change)
 
-    monkeypatch.setattr(repair, "continuous_query_plan", plan_or_fail)
+    monkeypatch.setattr(choices, "continuous_query_plan", plan_or_fail)
     assert [scene.points[DEVICE][EARLY].decode()] == [row[-1] for row in results()]
     take_side(scene.calls, scene.ids[first], timeout_s=60)
     scene.run_ms(10_000 + failures * repair.IDLE_MS)

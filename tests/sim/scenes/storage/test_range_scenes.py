@@ -289,7 +289,7 @@ def test_a_chosen_range_comes_from_the_chosen_member_and_no_other_range_does():
     times = UnknownRange(DATABASE, DAY_MS, DAY_MS, UnknownCause.OUTVOTED)
     with without_repairs():
         chosen, other = damage(scene, node, 1), damage(scene, node, 3)
-        done = node.node._controllers.repairs.replace_range(member, source.node.context.me.identifier, times)
+        done = node.node._controllers.repairs.choices.replace_range(member, source.node.context.me.identifier, times)
         scene.until(lambda: done.done)
         done.result()
         assert {1} == {
