@@ -13,7 +13,7 @@ from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.account_checks import AccountChecks
 from iotdb_cluster.server.requests.ingest.layout import RowBlocks, with_exact_texts
 from iotdb_cluster.server.requests.ingest.parts import region_numbers
-from iotdb_cluster.server.requests.ingest.prepared_writes import PreparedRow, PreparedWrites
+from iotdb_cluster.server.requests.ingest.prepared_writes import PreparedPlan, PreparedWrites
 from iotdb_cluster.server.requests.ingest.time_units import TimeUnitCheck, have_usual_times
 from iotdb_cluster.server.requests.logins import Logins, WrongLogin
 from iotdb_cluster.server.requests.permissions import Permissions, permitted_rows
@@ -168,9 +168,9 @@ class Clients:
     def time_unit_check(self, session: Session) -> TimeUnitCheck:
         return TimeUnitCheck(self.node, session, partial(self.statements.new_context, session, is_change=True))
 
-    def insert_prepared(self, row: PreparedRow, session: Session) -> Awaitable[RequestError | None]:
-        """Write a row that fits a prepared write of the session's user. The result is the row's error, if any."""
-        return self.writes.of(session).insert_prepared(row, self.node.context.write_deadline())
+    def insert_prepared(self, plan: PreparedPlan, session: Session) -> Awaitable[dict[int, RequestError]]:
+        """Write a request that fits a prepared write of the session's user, with the same result as `insert_rows`."""
+        return self.writes.of(session).insert_prepared(plan, self.node.context.write_deadline())
 
     def other_leaders(self, rows: RowBlocks) -> list[Address | None]:
         """Return, for each row or tablet of a request, the address of the node that would write it faster, or None.

@@ -42,7 +42,7 @@ class ClientCalls[Status]:
         """
 
         async def write(request: Any, session: Session) -> Any:
-            # A prepared row was permitted when it was recognized, and by recent accounts.
+            # A prepared request was permitted when it was recognized, and by recent accounts.
             if session.depends_on_accounts and type(request) is not PreparedRequest:
                 await self.account_checks.before_request(session, Freshness.RECENT)
             try:

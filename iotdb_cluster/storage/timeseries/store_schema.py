@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from heapq import nsmallest
+from operator import attrgetter
 
 from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.memory.memtable import RowShape
@@ -12,13 +13,14 @@ from iotdb_cluster.storage.timeseries.schema.listing import Listed, Listing, lis
 from iotdb_cluster.storage.timeseries.schema.shapes import row_shape
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.storage.timeseries.state import StoreState
+from iotdb_cluster.types.block import are_inside
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.incarnations import Incarnation
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, InsertPlan
-from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
 
+_PATH_OF, _SERIES_VERSION_OF = attrgetter("path"), attrgetter("template.version")
 _MATCHED_MAX = 64
 _MATCHED_SERIES_MAX = 10_000
 """The most series in a result that is cached. Results are cached because clients repeat their statements."""
@@ -58,19 +60,22 @@ class StoreSchema:
         """True if a database with an incarnation number (from format 5 on) is here, or was here since the start."""
         return self._state.has_incarnations
 
-    def target_of_row(self, path: str, time: int) -> tuple[str, Hashable] | None:
-        """Return the store's own string for a device's path, and the version of the device's database and series.
+    def target_of(self, paths: Sequence[str]) -> tuple[tuple[str, ...], Hashable] | None:
+        """Return the store's own strings for the sorted paths of devices, and the version of their database and series.
 
-        Two devices with equal versions accept the same measurements and types. The result is None if a row needs more
-        than that comparison: the device does not exist, the timestamp may have expired, or a series is being widened.
+        Two lists of devices with equal versions accept the same measurements and types. The result is None if a write
+        needs more than that comparison: a device is missing or in another database, or a series is being widened.
         """
         schema = self._state.schema
-        device = schema.devices.get(path)
-        if device is None or path in schema.watched or (database := self._state.databases.get(device.database)) is None:
+        devices = list(filter(None, map(schema.devices.get, paths)))
+        if len(devices) < len(paths) or (database := self._state.databases.get(devices[0].database)) is None:
             return None
-        if time == LEAST_TIME or time <= database.device_expiry.until(path, database.expired):
+        own_paths = tuple(map(_PATH_OF, devices))
+        if len(paths) > 1 and not are_inside(own_paths, database.path):
             return None
-        return device.path, (database.path, database.incarnation, device.template.version)
+        if schema.watched and any(map(schema.watched.__contains__, paths)):
+            return None
+        return own_paths, (database.path, database.incarnation, *map(_SERIES_VERSION_OF, devices))
 
     def row_shape(self, device: str, measurements: tuple[str | None, ...]) -> RowShape:
         """Return the columns of a row whose series exist. Call it only in the thread that applies plans."""

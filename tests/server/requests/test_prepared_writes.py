@@ -20,10 +20,10 @@ class Node:
 
     def prepare(self, checked):
         write = PreparedWrite(1, b"", b"", lambda *_: (b"time", b"values"))
-        self.writes.prepare(ANNA, checked, "root.a.d", lambda database: (b"head", write))
+        self.writes.prepare(ANNA, checked, lambda: (b"head", write, 0))
 
     def is_prepared(self, session=ANNA):
-        return self.writes.row_of(session, b"head", b"", 0) is not None
+        return self.writes.plan_of(session, self.cluster.state, b"head", b"") is not None
 
 
 def test_a_write_is_prepared_only_for_its_user():

@@ -41,3 +41,8 @@ def test_a_full_cache_makes_room_for_the_keys_that_have_replaced_its_own():
     use(cache, "abc")
     use(cache, "xy" * 2 * REFUSALS_PER_VALUE)
     assert (2, 0) == use(cache, "xy")
+
+
+def test_a_value_that_may_never_repeat_is_admitted_from_its_second_time_on():
+    cache, version = VersionedCache(100), object()
+    assert [False, False, True, True] == [cache.admits(version, if_seen) for if_seen in ("a", "b", "a", "a")]

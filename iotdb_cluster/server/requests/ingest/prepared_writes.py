@@ -1,10 +1,10 @@
-"""Remembers the rights and the route of single rows, like prepared statements (docs/internals/writes.md).
+"""Remembers the rights and the route of write requests, like prepared statements (docs/internals/writes.md).
 
-A request with one row consists of a timestamp, values, and a *head*, which names its device and measurements. Once the
-usual path has written a request, a later one with the same user and head needs only its values copied into a plan.
+A request consists of timestamps, values, and a *head*, which names its devices and measurements. Once the usual path
+has written a request, a later one with the same user and head needs only its timestamps and values copied into a plan.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Hashable, Sequence
 from dataclasses import fields
 from operator import attrgetter, is_
 from typing import NamedTuple
@@ -12,9 +12,11 @@ from typing import NamedTuple
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.server.requests.sessions import Session
+from iotdb_cluster.types.block import Packed
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.helpers.versioned_cache import VersionedCache
 from iotdb_cluster.types.identity import GroupId
+from iotdb_cluster.types.precision import Precision
 
 WRITES_MAX_BYTES = 32 * MIB
 """The memory for the prepared writes of a node. It holds about 50,000 devices with three measurements each."""
@@ -30,8 +32,8 @@ A change of any other part expires all prepared writes. That includes the parts 
 """
 _READ_PARTS = attrgetter(*[part.name for part in fields(MetaState) if part.name not in UNREAD_PARTS])
 
-ReadRow = Callable[[bytes, int, Session, MetaState], tuple[bytes, bytes] | None]
-"""A function that reads a request from the end of its head, and returns the timestamp and values as a plan has them.
+type ReadData = Callable[[bytes, Session, Precision], tuple[Packed, Packed] | None]
+"""A function that reads the rest of a request after its head, and returns the timestamps and values as a plan has them.
 
 It returns None if the usual path would treat this request differently than the one that was prepared.
 """
@@ -42,21 +44,24 @@ class PreparedWrite(NamedTuple):
 
     group: GroupId
     before: bytes
-    """The bytes of the plan before its timestamp."""
+    """The bytes of the plan before its timestamps."""
     between: bytes
-    """The bytes of the plan between its timestamp and its values."""
-    read_row: ReadRow
+    """The bytes of the plan between its timestamps and its values."""
+    read: ReadData
+    positions: Sequence[int] = (0,)
+    """The position in the request of each row of the plan."""
+    device_count: int = 1
 
-    def plan_of(self, request: bytes, at: int, session: Session, state: MetaState) -> bytes | None:
-        """Return the plan for a request whose head ends at the offset `at`, or None if the rest does not fit."""
-        row = self.read_row(request, at, session, state)
-        return row and b"".join((self.before, row[0], self.between, row[1]))
+    def plan_of(self, rest: bytes, session: Session, precision: Precision) -> bytes | None:
+        """Return the plan for a request that has `rest` after its head, or None if that does not fit."""
+        data = self.read(rest, session, precision)
+        return data and b"".join((self.before, data[0], self.between, data[1]))
 
 
-class PreparedRow(NamedTuple):
-    """A permitted row, encoded as a plan for its data group."""
+class PreparedPlan(NamedTuple):
+    """The permitted rows of a request, encoded as a plan for their data group."""
 
-    group: GroupId
+    write: PreparedWrite
     plan: bytes
 
 
@@ -72,36 +77,33 @@ class PreparedWrites:
         self._latest = cluster.state, object()
         """A meta state and its version. States with the same version differ only in `UNREAD_PARTS`."""
 
-    def row_of(self, session: Session, head: bytes, request: bytes, at: int) -> PreparedRow | None:
-        """Return the row of a request whose head ends at the offset `at`, or None if it must take the usual path."""
+    def plan_of(self, session: Session, state: MetaState, head: bytes, rest: bytes) -> PreparedPlan | None:
+        """Return the plan of a request, or None if it must take the usual path. `state` is the present meta state."""
         if session.depends_on_accounts and not self._are_accounts_fresh(session):
             return None
-        state = self._cluster.state
         write = self._writes.get(self._version_of(state), (session.login.user, session.rules.inserts_texts, head))
-        if write is None or (plan := write.plan_of(request, at, session, state)) is None:
+        if write is None or (plan := write.plan_of(rest, session, state.precision)) is None:
             return None
-        return PreparedRow(write.group, plan)
+        return PreparedPlan(write, plan)
 
     def prepare(
         self,
         session: Session,
         checked: MetaState,
-        device: str,
-        build: Callable[[str], tuple[bytes, PreparedWrite] | None],
+        build: Callable[[], tuple[bytes, PreparedWrite, int] | None],
+        if_seen: Hashable = None,
     ) -> None:
-        """Keep the prepared form of a request that the usual path has written to a device.
+        """Keep the prepared form of a request that the usual path has written.
 
         `checked` is the meta state from before the request's first check. Nothing is kept if that state has expired
-        since. `build` gets the device's database, and returns the head and the prepared write, or None if the request
-        cannot be prepared.
+        since. `build` returns the head, the prepared write and the memory of its reader, or None if the request cannot
+        be prepared. `if_seen` is as in `VersionedCache.admits`.
         """
         state = self._cluster.state
         version = self._version_of(state)
-        if not (_have_same_version(checked, state) and self._writes.admits(version)):
-            return
-        if (database := checked.database_of(device)) and (built := build(database)):
-            head, write = built
-            size_bytes = _WRITE_BYTES + 2 * len(head) + len(write.before) + len(write.between)
+        if _have_same_version(checked, state) and self._writes.admits(version, if_seen) and (built := build()):
+            head, write, reader_bytes = built
+            size_bytes = _WRITE_BYTES + reader_bytes + 2 * len(head) + len(write.before) + len(write.between)
             self._writes.put(version, (session.login.user, session.rules.inserts_texts, head), write, size_bytes)
 
     def _version_of(self, state: MetaState) -> object:

@@ -63,6 +63,14 @@ def needs_check(time: int, session: Session, precision: Precision) -> bool:
     return time > latest or (session.checks_time_units and _is_suspect(time, precision))
 
 
+def any_needs_check(oldest: int, newest: int, session: Session, precision: Precision) -> bool:
+    """Tell whether a request with timestamps in this range may be refused. Such a request must not take a shortcut."""
+    if oldest == newest:
+        return needs_check(oldest, session, precision)
+    last_early, latest = _USUAL_TIMES[precision]
+    return newest > latest or (session.checks_time_units and oldest <= last_early and newest >= LEAST_SUSPECT)
+
+
 def _is_suspect(time: int, precision: Precision) -> bool:
     return LIKELY_YEARS.other_unit(time, precision) is not None or LIKELY_YEARS.has_digit_date(time)
 

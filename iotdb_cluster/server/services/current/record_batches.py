@@ -31,6 +31,8 @@ class RecordBatch(NamedTuple):
     """The arguments of `insertRecords`, decoded directly to blocks."""
 
     rows: RowBlocks
+    message: bytes
+    """The whole call."""
 
 
 def _read_records(reader: RowNamesReader, data: bytes, at: int, budget: Budget) -> tuple[tuple[RecordBatch], int]:
@@ -51,7 +53,8 @@ def _read_records(reader: RowNamesReader, data: bytes, at: int, budget: Budget) 
     found = typed_records(data, begins, sizes, names)
     types = found.kinds, found.kind_of.tobytes(), is_aligned
     layout = reader.layout(head, types, partial(found.layout, names, is_aligned))
-    return (RecordBatch(layout.filled(times, np.frombuffer(data, np.uint8), found.starts, found.lengths)),), len(data)
+    blocks = layout.filled(times, np.frombuffer(data, np.uint8), found.starts, found.lengths)
+    return (RecordBatch(blocks, data),), len(data)
 
 
 def _find_records(data: bytes, at: int, rows: int) -> tuple[Positions, Positions]:

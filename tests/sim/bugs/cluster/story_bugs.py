@@ -34,15 +34,15 @@ def bug(owner, attribute, *, budget, also=None):
 # ---- prepared writes ----
 
 
-@bug(StoreSchema, "target_of_row", budget=300)
+@bug(StoreSchema, "target_of", budget=300)
 def prepared_row_outlasts_the_type_of_its_series(original):
     """A missed expiry: a single row is stored with the type that its series had before."""
 
-    def target_of_row(self, path, time):
-        target = original(self, path, time)
-        return target and (target[0], target[1][:-1])
+    def target_of(self, paths):
+        target = original(self, paths)
+        return target and (target[0], (*target[1][:2], len(paths)))
 
-    return target_of_row
+    return target_of
 
 
 # ---- merges ----

@@ -1,4 +1,4 @@
-"""A replica with prepared rows gives each entry of a random log the same outcome and effect as one without them."""
+"""A replica with prepared forms gives each entry of a random log the same outcome and effect as one without them."""
 
 import struct
 from collections import deque
@@ -8,11 +8,13 @@ import pytest
 
 from iotdb_cluster.cluster.datagroup.entries import apply_change, decode_entry
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots
-from iotdb_cluster.cluster.datagroup.prepared_rows import PreparedRows
+from iotdb_cluster.cluster.datagroup.prepared_forms import PreparedForms
 from iotdb_cluster.errors import RequestError, UnreadableEntry
 from iotdb_cluster.protocol.payloads.incarnations import of_incarnations
 from iotdb_cluster.protocol.payloads.moves import GroupStep, in_slots
 from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.storage.timeseries.device_expiry import DeviceExpiry
+from iotdb_cluster.storage.timeseries.memory.deletions import NOTHING_DELETED
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.storage.timeseries.store_schema import StoreSchema
@@ -40,21 +42,22 @@ from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType, Measurement
 from tests.storage.timeseries.content_hash import content_hash
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
+from tests.storage.timeseries.timeseries_model import block, sparse_block
 
 PLAIN, SPREAD = DATABASES = "root.plain", "root.spread"
 DEVICES = ("d", "e", "größer")
 NAMES = ("a", "b")
-USUAL_TYPES = {"a": DataType.INT64, "b": DataType.INT32}
+USUAL_TYPES = {"a": DataType.INT64, "b": DataType.INT32, "c": DataType.BOOLEAN, "t": DataType.TEXT}
 TEXTS = ("1", "1", "1", "0", "0", "2.5", "'x'", str(2**53 + 1), None)
-SEEDS = range(20)
-LOG_ENTRIES = 500
+SEEDS = range(8)
+LOG_ENTRIES = 700
 
 
 class Replica:
     def __init__(self, *, prepares):
         self.store = GroupStore.open(MemoryDisk(), "data", StoreSettings(), lambda work: work())
         self.slots = HeldSlots(range(SLOT_COUNT), self.store.schema.has_database, self.store.schema.databases)
-        self.rows = PreparedRows(self.store, self.slots)
+        self.rows = PreparedForms(self.store, self.slots)
         self.prepares = prepares
         self.hits = 0
 
@@ -79,7 +82,7 @@ class Replica:
 
 
 class RandomLog:
-    """Mostly single rows that fit their series, between all kinds of entries that change what fits."""
+    """Mostly writes that fit their series, between all kinds of entries that change what fits."""
 
     def __init__(self, seed):
         self._random = Random(seed)
@@ -104,14 +107,16 @@ class RandomLog:
 
     def _row(self, database, device):
         random = self._random
-        names = random.choice([("a",), ("a",), ("b",), ("a", "b"), ("b", "a")])
+        names = random.choice([("a",), ("a",), ("b",), ("a", "b"), ("b", "a"), ("c", "a")])
         time = random.choice([LEAST_TIME, *range(30)])
-        if random.random() < 0.5:
+        if random.random() < 0.4:
+            plan = self._block(database, device, time)
+        elif random.random() < 0.5:
             plan = InsertPlan(time, device, names, tuple(random.choice(TEXTS) for _ in names))
         else:
             types = [self._type_of(name) for name in names]
             values = [random.randbytes(WIDTH_BYTES.get(each, 0)) or bytes(4) for each in types]
-            values = [bytes([value[0] % 2]) if len(value) == 1 else value for value in values]
+            values = [bytes([value[0] % 3]) if len(value) == 1 else value for value in values]
             block = Block(
                 (device,),
                 struct.pack("<i", 1),
@@ -122,6 +127,20 @@ class RandomLog:
         body = self._encoded(database, device, plan, age=random.random() < 0.1)
         return self._damaged(body) if random.random() < 0.05 else body
 
+    def _block(self, database, device, time):
+        """Several rows, some of which may be of another device, or of another database."""
+        random = self._random
+        make, lists = random.choice(
+            [(block, ["a", "a"]), (block, ["tb", "tb"]), (block, ["a", "b"]), (sparse_block, ["ac", "t"])]
+        )
+        other = random.choices([device, f"{database}.e", f"{SPREAD}.d"], [6, 3, 1])[0]
+        values = {"a": random.choice([1, 2**53 + 1]), "b": 7, "c": True, "t": b"x" * random.randrange(3)}
+        rows = [
+            (path, at, {(name, USUAL_TYPES[name]): values[name] for name in names})
+            for path, at, names in zip((device, other), (time, random.randrange(30)), lists, strict=True)
+        ]
+        return make(database if other.startswith(database) else "root", rows)
+
     def _type_of(self, name):
         return USUAL_TYPES[name] if self._random.random() < 0.8 else self._random.choice(list(DataType))
 
@@ -131,7 +150,7 @@ class RandomLog:
 
     def _create(self, database):
         yield self._encoded(database, "", SetStorageGroupPlan(database))
-        series = tuple(Measurement(name, USUAL_TYPES[name]) for name in NAMES)
+        series = tuple(Measurement(name, USUAL_TYPES[name]) for name in USUAL_TYPES)
         yield self._encoded(
             database, "", CreateSeriesPlan(database, tuple(f"{database}.{each}" for each in DEVICES), series)
         )
@@ -193,25 +212,26 @@ def compare_replicas(seed):
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_prepared_rows_change_no_outcome_and_no_store(seed):
+def test_prepared_forms_change_no_outcome_and_no_store(seed):
     assert min(compare_replicas(seed)) > LOG_ENTRIES // 50
 
 
 def without_part_of_version(position):
-    original = StoreSchema.target_of_row
+    original = StoreSchema.target_of
 
-    def target_of_row(self, path, time):
-        target = original(self, path, time)
+    def target_of(self, paths):
+        target = original(self, paths)
         return target and (target[0], target[1][:position] + target[1][position + 1 :])
 
-    return StoreSchema, "target_of_row", target_of_row
+    return StoreSchema, "target_of", target_of
 
 
 MISSED_EXPIRIES = {
     "incarnation": without_part_of_version(1),
     "series": without_part_of_version(2),
     "slots": (VersionedCache, "get", lambda self, version, key: self._content.values.get(key)),
-    "entries in between": (PreparedRows, "_still_holds", lambda self, checked: True),
+    "TTL of several rows": (DeviceExpiry, "latest", lambda self, until: NOTHING_DELETED),
+    "entries in between": (PreparedForms, "_still_holds", lambda self, checked: True),
 }
 
 
@@ -234,3 +254,34 @@ def test_a_new_series_expires_only_the_rows_of_its_device():
     replica.outcome_of(encode_plan(CreateSeriesPlan("root.p", ("root.p.d",), (Measurement("b", DataType.TEXT),))), None)
 
     assert [False, True] == [replica.rows.find(row) is not None for row in rows.values()]
+
+
+def warmed_up(*plans):
+    """Return a replica that has applied these blocks twice. Its devices have the INT64 series `a`."""
+    replica, series = Replica(prepares=True), (Measurement("a", DataType.INT64),)
+    for database in ("root.p", "root.q"):
+        replica.outcome_of(encode_plan(SetStorageGroupPlan(database)), None)
+        replica.outcome_of(encode_plan(CreateSeriesPlan(database, (f"{database}.d", f"{database}.e"), series)), None)
+    assert [None] * 2 * len(plans) == [replica.outcome_of(plan, None) for plan in plans * 2]
+    return replica
+
+
+@pytest.mark.parametrize("devices", [b"root.p.e\nroot.p.d", b"root.p.d\nroot.p.d", b"root.p.d\nroot.q.e"])
+def test_a_prepared_form_takes_only_sorted_devices_of_one_database(devices):
+    plan = encode_plan(
+        block("root.p", [(device, 1, {("a", DataType.INT64): 1}) for device in ("root.p.d", "root.p.e")])
+    )
+    replica = warmed_up(plan)
+    assert replica.rows.find(plan) is not None
+    assert replica.rows.find(plan.replace(b"root.p.d\nroot.p.e", devices)) is None
+
+
+def test_a_table_with_gaps_is_not_prepared_because_its_form_does_not_say_which_series_it_needs():
+    rows = [("root.p.d", 1, {("a", DataType.INT64): 1}), ("root.p.d", 2, {("b", DataType.INT64): 1})]
+    replica = warmed_up()
+    replica.outcome_of(
+        encode_plan(CreateSeriesPlan("root.p", ("root.p.d",), (Measurement("b", DataType.INT64),))), None
+    )
+    plan = encode_plan(block("root.p", rows))
+    assert [None] * 3 == [replica.outcome_of(plan, None) for _ in range(3)]
+    assert replica.rows.find(plan) is None
