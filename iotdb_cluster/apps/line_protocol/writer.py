@@ -1,7 +1,7 @@
 """Writes line protocol to a cluster, and says which lines and fields can never be written."""
 
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -62,11 +62,6 @@ class Outcome:
     """Why a line, or a field of it, can never be written, by line number."""
     codes: dict[int, StatusCode] = field(default_factory=dict)
     """The status of each line that the cluster has refused, wholly or in part."""
-    failures: dict[int, RequestError] | None = None
-    """The transient errors by line number, or None if such errors are to be raised.
-
-    A caller that writes the lines of several senders together passes an empty dict.
-    """
     refused_values: list[RefusedValue] | None = None
     """The single values that the cluster has refused, or None if they are to be reported in `refused`.
 
@@ -89,13 +84,6 @@ class Outcome:
     def admitted(self, rows: MixedRows, batch: Batch, places: Positions) -> MixedRows:
         """Return the rows as they may be sent. `places` has the position of each row in `batch`."""
         return rows if self.admission is None else self.admission.admit(rows, batch, places)
-
-    def note_failures(self, errors: Mapping[int, RequestError]) -> None:
-        """Record transient errors by line number, or raise the first one if the caller does not collect them."""
-        if self.failures is not None:
-            self.failures.update(errors)
-        elif errors:
-            raise next(iter(errors.values()))
 
 
 def check_permitted(row_errors: Sequence[RequestError], row_count: int, may_write: Callable[[], bool | None]) -> None:
@@ -122,9 +110,8 @@ class LineWriter:
 
     Keep one writer for many writes, because it caches paths and remembers the latest values.
 
-    `may_pass` chooses the errors that are transient. They are raised, or collected in `Outcome.failures`, so that the
-    caller sends the lines again. Any other error of a row refuses its line or some of its fields. Errors that concern
-    the whole request are raised.
+    `may_pass` chooses the errors that are transient. They are raised, so that the caller sends the lines again. Any
+    other error of a row refuses its line or some of its fields. Errors that concern the whole request are raised.
     """
 
     def __init__(
@@ -189,16 +176,12 @@ class LineWriter:
         return outcome
 
     @contextmanager
-    def resolving_collisions(
-        self, session: InternalSession, outcome: Outcome, user: str, first_lines: Sequence[int] = (1,)
-    ) -> Iterator[None]:
+    def resolving_collisions(self, session: InternalSession, outcome: Outcome, user: str) -> Iterator[None]:
         """Move the colliding rows of the batches that are written in this context, and report that to the cluster.
 
         The values that cannot move are refused in `outcome`.
-
-        If the lines of several requests were parsed as one text, `first_lines` has the number of each one's first line.
         """
-        admission = LineAdmission(self.latest, user, session.precision, partial(_read_stored, session), first_lines)
+        admission = LineAdmission(self.latest, user, session.precision, partial(_read_stored, session))
         outcome.admission = admission
         try:
             yield
@@ -223,14 +206,13 @@ class LineWriter:
         if not errors and not refused:
             outcome.note_stored(rows, batch, places)
             return {}
-        failed = {row: error for row, error in refused.items() if self._may_pass(error)}
-        outcome.note_failures({batch.line_numbers[places[row]]: error for row, error in failed.items()})
+        self._raise_transient(refused.values())
         # The cluster refuses a whole row for one value. So the values are sent again, one in a row. That includes the
         # other rows of these devices, or an earlier line would overwrite a later one.
         doubtful_rows = [
             row
             for row, error in refused.items()
-            if error.code not in _OF_WHOLE_LINES and not isinstance(error, TimeRefused) and row not in failed
+            if error.code not in _OF_WHOLE_LINES and not isinstance(error, TimeRefused)
         ]
         doubtful = {rows.devices[row] for row in doubtful_rows}
         is_done = np.ones(len(rows), np.bool_)
@@ -247,6 +229,10 @@ class LineWriter:
             outcome.refused[batch.line_numbers[row]] = error.message + advice
             outcome.codes[batch.line_numbers[row]] = error.code
         return errors
+
+    def _raise_transient(self, errors: Iterable[RequestError]) -> None:
+        for error in filter(self._may_pass, errors):
+            raise error
 
     def _stored_recordings(self, session: InternalSession, path: str, heads: Sequence[str]) -> set[str]:
         """Return the measurements and tags whose stored points count from the start of a recording."""
@@ -266,10 +252,7 @@ class LineWriter:
         rows = replace(batch.rows, devices=devices)
         errors = {row: of_heads[head] for row, head in enumerate(heads) if head in of_heads} if of_heads else {}
         if errors:
-            may_pass = [
-                row for row, error in errors.items() if not isinstance(error, PathIllegal) and self._may_pass(error)
-            ]
-            outcome.note_failures({batch.line_numbers[row]: errors[row] for row in may_pass})
+            self._raise_transient([error for error in errors.values() if not isinstance(error, PathIllegal)])
             places = np.delete(places, list(errors))
             rows = rows.take(places)
         rows = outcome.admitted(rows, batch, places)
@@ -294,8 +277,7 @@ class LineWriter:
         tried again at the next possible device path.
         """
         refused = _refused(session, values)
-        failed = {batch.line_numbers[origins[row]]: error for row, error in refused.items() if self._may_pass(error)}
-        outcome.note_failures(failed)
+        self._raise_transient(refused.values())
         written = np.delete(np.arange(len(values)), list(refused))
         outcome.note_stored(values.take(written), batch, np.array(origins, np.intp)[written])
         moved: dict[int, str] = {}

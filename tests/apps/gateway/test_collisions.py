@@ -5,8 +5,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from iotdb_cluster.apps.gateway.influx import calls
-from iotdb_cluster.apps.line_protocol.joined_bodies import Body
 from iotdb_cluster.client.admin.status import ask_cluster
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
@@ -199,7 +197,6 @@ def test_lines_without_a_time_get_consecutive_timestamps_within_a_request(post, 
 @ROUTES
 def test_single_lines_without_a_time_get_free_timestamps(post, stored, more, monkeypatch):
     monkeypatch.setattr("time.time_ns", lambda: T_NS + 5)
-    monkeypatch.setattr(calls, "Body", lambda data, _: Body(data, T_NS + 5))
     assert 204 == post("m v=-1 @1000000").status
     assert 204 == post(f"m v=-2{more}").status
     with ThreadPoolExecutor(8) as threads:

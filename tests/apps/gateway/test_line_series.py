@@ -1,12 +1,10 @@
 """Each series of InfluxDB has a path of its own, and keeps the last value that was sent."""
 
 import json
-from unittest.mock import Mock
 
 import pytest
 from structlog.testing import capture_logs
 
-from iotdb_cluster.apps.gateway.joining import Joiner
 from iotdb_cluster.apps.gateway.names import path_of
 from iotdb_cluster.apps.line_protocol.writer import LineWriter
 from iotdb_cluster.client.admin.calls import ask_report
@@ -249,7 +247,7 @@ def test_only_clients_of_questdb_get_its_escapes(http, session, database, agent,
     assert [string] == [value for _, value in session.query(f"SELECT s FROM root.metrics.{database}.`{tag}`")]
 
 
-def test_escapes_of_questdb_are_never_parsed_together_with_other_requests(http, database, monkeypatch):
-    assert 204 == http.post("/write", "").status  # Only an account whose login has succeeded is joined.
-    monkeypatch.setattr(Joiner, "result", Mock(side_effect=AssertionError("the request was joined")))
-    assert 204 == http.post("/write", f"{database},path=C:\\\\dir v=1").status
+def test_escapes_of_questdb_keep_their_meaning_in_a_repeated_request(http, session, database):
+    line = f"{database},path=C:\\\\dir v=1"
+    assert [204] * 3 == [http.post("/write", line).status for _ in range(3)]
+    assert 1 == len(session.devices(f"root.metrics.{database}.**").paths)
