@@ -46,7 +46,7 @@ from iotdb_cluster.types.plans import ChangePropertiesPlan, CreateTimeseriesPlan
 from iotdb_cluster.types.schema import DataType, Measurement, Properties, TimeseriesSchema
 from iotdb_cluster.types.widening import ROUNDING_WATCH, WIDENED_FROM, keeping_widening, watch_of
 
-_LAYOUTS_MAX_BYTES, _LARGE_LAYOUTS_MAX_BYTES = 16 << 20, 2 << 20
+_LAYOUTS_MAX_BYTES, _SPARSE_LAYOUTS_MAX_BYTES = 16 << 20, 2 << 20
 _SAMPLE_NODES = 1_000
 """The most nodes that `kinds_below` samples.
 
@@ -272,8 +272,8 @@ class SchemaTree:
         self.next_created = 1
         self.version = object()
         """A token that is replaced by a new object whenever a series changes."""
-        self.checked_large_layouts: BoundedCache[object, CheckedLayout] = BoundedCache(_LARGE_LAYOUTS_MAX_BYTES)
-        """The same as `checked_layouts` for large sparse blocks, which seldom repeat and would displace the others."""
+        self.checked_sparse_layouts: BoundedCache[object, CheckedLayout] = BoundedCache(_SPARSE_LAYOUTS_MAX_BYTES)
+        """The same as `checked_layouts` for sparse blocks, which often do not repeat and would displace tables."""
         self.checked_layouts: BoundedCache[object, CheckedLayout] = BoundedCache(_LAYOUTS_MAX_BYTES)
         """The results of checks of blocks. Each change of a series replaces the cache.
 
@@ -722,4 +722,4 @@ class SchemaTree:
     def _end_change(self) -> None:
         self.version = object()
         self.checked_layouts = BoundedCache(_LAYOUTS_MAX_BYTES)
-        self.checked_large_layouts = BoundedCache(_LARGE_LAYOUTS_MAX_BYTES)
+        self.checked_sparse_layouts = BoundedCache(_SPARSE_LAYOUTS_MAX_BYTES)
