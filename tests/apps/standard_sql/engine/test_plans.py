@@ -133,6 +133,16 @@ def test_a_device_that_the_listing_lacks_is_found(pumps):
     assert [(7.5,)] == pumps.rows(SUM.format("c"))
 
 
+@pytest.mark.parametrize("value", ["30.5", "'high'"])
+def test_a_new_device_may_join_the_group_of_another(database, value):
+    database.session.tag_keys(f"root.{database.name}.m", ["id", "site"])
+    database.execute("INSERT INTO $.m.a.ulm(time, v) VALUES (1000, 1.5), (2000, 2.5)")
+    sql = "SELECT DISTINCT ON (id) id, site FROM m ORDER BY id, time DESC"
+    assert [("a", "ulm")] == database.rows(sql)
+    database.execute(f"INSERT INTO $.m.a.bonn(time, v) VALUES (3000, {value})")
+    assert [("a", "bonn")] == database.rows(sql)
+
+
 def test_a_listing_that_another_query_has_renewed_ends_the_plan(pumps):
     sql = "SELECT * FROM m WHERE id = 'a' ORDER BY time LIMIT 1"
     assert [(1, 1.5)] == [row[2:-1] for row in pumps.rows(sql)]

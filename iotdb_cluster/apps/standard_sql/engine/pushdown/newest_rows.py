@@ -14,6 +14,8 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.conditions import requireme
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import is_scalar, joins_of, sort_key, where_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.limits import number_in, row_count_of, time_order_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.table_uses import TableUse
+from iotdb_cluster.apps.standard_sql.engine.scans.limits import NEWEST_ROW
+from iotdb_cluster.apps.standard_sql.engine.scans.rows import RowScan
 from iotdb_cluster.apps.standard_sql.engine.templates import has_only, without_parentheses
 from iotdb_cluster.types.devices import RowLimit
 from iotdb_cluster.types.filters import CompareOp
@@ -50,6 +52,23 @@ def limit_of_each_device(use: TableUse) -> RowLimit | None:
             is_exact = order is not None and not order.slack_us and not order.has_ties
             return RowLimit(choice.row_count, is_newest=order.is_newest) if order is not None and is_exact else None
     return None
+
+
+def drop_needless_distinct(use: TableUse, scan: RowScan) -> None:
+    """Remove DISTINCT ON from a SELECT if the scan has one row for each device, and each device is a group of its own.
+
+    DuckDB would aggregate each column, which costs more than the rest of such a query.
+    """
+    select, table = use.select, use.table
+    distinct = select.args.get("distinct")
+    has_one_row_each = scan.device_limit == NEWEST_ROW and not scan.selection.pieces and use.is_alone
+    # The groups of a table also tell devices apart by the types of their series.
+    if distinct is None or not has_one_row_each or table.mixed_measurements:
+        return
+    names = {use.column_in(sort_key(key, select)) for key in distinct.args["on"].expressions}
+    groups = table.groups_by(tuple(name for name in table.keys if name in names))
+    if groups.max(initial=-1) + 1 == len(groups):
+        select.set("distinct", None)
 
 
 def _of_clauses(select: exp.Select) -> _Choice | None:

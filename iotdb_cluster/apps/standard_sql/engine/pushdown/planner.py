@@ -11,7 +11,7 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.conditions import Requireme
 from iotdb_cluster.apps.standard_sql.engine.pushdown.early_queries import Runner
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import conjuncts, joins_of, set_on, set_where, where_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.limits import window_limit, with_row_limit
-from iotdb_cluster.apps.standard_sql.engine.pushdown.newest_rows import limit_of_each_device
+from iotdb_cluster.apps.standard_sql.engine.pushdown.newest_rows import drop_needless_distinct, limit_of_each_device
 from iotdb_cluster.apps.standard_sql.engine.pushdown.partners import run_small_sides, with_partners
 from iotdb_cluster.apps.standard_sql.engine.pushdown.selections import selection_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.table_uses import TableUse, needed_columns
@@ -121,6 +121,8 @@ def _smallest_scan(use: TableUse, rows: RowScan) -> Scan:
         return limited
     device_limit = limit_of_each_device(use)
     if device_limit is not None:
-        return replace(rows, device_limit=device_limit)
+        limited = replace(rows, device_limit=device_limit)
+        drop_needless_distinct(use, limited)
+        return limited
     limit = window_limit(use)
     return push_aggregates(use, rows.selection, limit) or replace(rows, limit=limit)
