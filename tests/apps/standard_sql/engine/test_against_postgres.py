@@ -5,7 +5,10 @@
 
 import math
 import os
+import re
 from collections import Counter
+from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from random import Random
 
@@ -57,6 +60,8 @@ def test_random_queries(precision, tmp_path, monkeypatch):
                     database.engine.time_zone = zone
                     postgres.execute(f"SET TIME ZONE '{zone}'")
                     names, rows = postgres_answer(postgres, for_postgres(sql), *[each.value for each in parameters])
+                    if len(sql) % 2:
+                        run_with_another_literal(database, sql, parameters, Random(sql))
                     if (difference := difference_of(database, sql, parameters, names, rows)) is not None:
                         differences.append(f"{zone}: {sql} {parameters or ''}\n    {difference}")
                     elif not parameters:
@@ -80,6 +85,18 @@ def is_valid(postgres, sql):
     except psycopg.ProgrammingError, psycopg.DataError, psycopg.NotSupportedError:
         return False
     return True
+
+
+def run_with_another_literal(database, sql, parameters, random):
+    """Leave a plan that was made for another value. The query itself may use it only if the value does not matter."""
+    query = parse(sql)
+    if query.literals:
+        literals = list(query.literals)
+        position = random.randrange(len(literals))
+        digit_or_letter = r"[1-9](?=[.:]|$)|(?<=')[a-z]"
+        literals[position] = re.sub(digit_or_letter, lambda old: "0" if old[0].isdigit() else "c", literals[position])
+        with suppress(PgError), database.engine.execute(replace(query, literals=tuple(literals)), parameters) as rows:
+            read(rows)
 
 
 def difference_of(
