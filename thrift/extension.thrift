@@ -512,6 +512,18 @@ struct QueryAnswer {
   // Field 5 is retired.
 }
 
+/** A page of a result in standard SQL. With `isAll` it is the last one, and there is nothing to fetch or to close. */
+struct StandardSqlAnswer {
+  1: required rpc.TSStatus status
+  2: optional i64 resultId
+  /** Messages of Arrow's IPC format. The first one of a result is its schema. A statement without a result has none. */
+  3: optional list<binary> parts
+  4: optional bool isAll
+  5: optional list<string> warnings
+  /** The zone of the session, which SET TIME ZONE changes. */
+  6: optional string timeZone
+}
+
 /** Rows of many devices by column, with typed values. Rows of one device keep their order within a block only. */
 struct InsertBlocksRequest {
   1: required i64 sessionId
@@ -656,6 +668,14 @@ service ClientExtension extends rpc.TSIService {
    * the client will wait. A busy node first runs the queries that can still finish.
    */
   QueryAnswer query(1: rpc.TSExecuteStatementReq request, 2: i64 leftMs)
+
+  /**
+   * From release 0.14 on. Runs one statement in standard SQL on the node's PostgreSQL port, as the session's user, with
+   * all databases on the search path. `settings` are the SET statements that hold for it. Closing the session stops it.
+   */
+  StandardSqlAnswer standardSql(1: i64 sessionId, 2: string statement, 3: list<string> settings)
+  StandardSqlAnswer fetchStandardSql(1: i64 sessionId, 2: i64 resultId)
+  void closeStandardSql(1: i64 sessionId, 2: i64 resultId)
 
   /** Write blocks; each row is written or refused by itself. */
   InsertBlocksAnswer insertBlocks(1: InsertBlocksRequest request)

@@ -21,6 +21,7 @@ from iotdb_cluster.cli.options import (
 )
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.types.dates.time_zones import zone_of
+from iotdb_cluster.types.dialect import STANDARD, SqlDialect
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import ROOT, stored_path
 from iotdb_cluster.types.precision import Precision
@@ -76,6 +77,8 @@ def export(
         ProgressBar() as bar,
     ):
         if source.startswith(f"{ROOT}."):
+            if session.dialect == STANDARD:
+                session.dialect = SqlDialect.CURRENT  # A path is no statement.
             # An export takes one path, so the others need an export each.
             left_out = SchemaLookup(session).left_out([stored_path(source)], matches_below=True)
             notes += [f"{sentence}: export each of them" for sentence in left_out]

@@ -44,9 +44,9 @@ PasswordOption = Annotated[str, typer.Option(envvar="IOTDB_PASSWORD", callback=o
 DialectOption = Annotated[
     str | None,
     typer.Option(
-        metavar="current|2020",
+        metavar="current|2020|standard",
         show_default="IOTDB_DIALECT, or current",
-        help="Dialect of SQL: see docs/dialect-2020.md.",
+        help="Dialect of SQL: see docs/dialect-2020.md and docs/standard-sql.md.",
     ),
 ]
 ZoneOption = Annotated[

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import date, datetime, tzinfo
 from functools import partial, wraps
-from typing import TYPE_CHECKING, Any, Self, cast, overload
+from typing import TYPE_CHECKING, Any, Literal, Self, cast, overload
 
 import numpy as np
 from numpy.typing import ArrayLike
@@ -49,7 +49,8 @@ from iotdb_cluster.tls import File
 from iotdb_cluster.types.client_kinds import ClientKind
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 from iotdb_cluster.types.devices import RowChoice
-from iotdb_cluster.types.dialect import DIALECT_VARIABLE, KEEP_ALL, KEEP_LAST, SqlDialect
+from iotdb_cluster.types.dialect import DIALECT_VARIABLE, KEEP_ALL, KEEP_LAST, STANDARD, SqlDialect
+from iotdb_cluster.types.messages.wording import warning_text
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DEFAULT_ENCODING, Compression, DataType, Encoding
 
@@ -62,6 +63,10 @@ READING = frozenset({"SELECT", "SHOW", "COUNT", "LIST", "EXPLAIN"})
 """Statements that begin with these words are queries."""
 
 _SESSION_SETTINGS = frozenset({("SET", "TIME_ZONE"), ("SET", "CONSISTENCY")})
+
+_STANDARD_SETTINGS = frozenset({"SET", "RESET", "DISCARD"})
+_STANDARD_CHANGES = _STANDARD_SETTINGS | {"CREATE", "DROP"}
+"""The statements of standard SQL that begin with these words change the session or the cluster."""
 
 MAY_WRITE = re.compile(r"\bINTO\b", re.IGNORECASE)
 """A query with this word may be a SELECT INTO. No other query changes anything."""
@@ -128,7 +133,11 @@ class BaseSession:
     ) -> None:
         given = [nodes] if isinstance(nodes, str) else nodes
         addresses = [each for node in given for each in (parse_addresses([node]) if isinstance(node, str) else [node])]
-        self._account = Account(user, password, time_zone or local_time_zone(), _dialect_of(dialect), ClientKind.TOOL)
+        self._dialect = _dialect_of(dialect)
+        self._standard_settings: list[str] = []
+        """The statements of standard SQL that have changed a variable. They must hold at every node."""
+        zone = time_zone or local_time_zone()
+        self._account = Account(user, password, zone, _dialect_at_login(self._dialect), ClientKind.TOOL)
         self._account.has_elapsed_times = elapsed_times
         self._account.configuration = {
             key: "" for key, is_set in ((KEEP_LAST, keep_last), (KEEP_ALL, keep_all)) if is_set
@@ -519,9 +528,43 @@ class BaseSession:
     def query(self, sql: str, *, fetch_size: int = FETCH_ROWS) -> Result:
         """Run a query. Its rows arrive in pages of `fetch_size`. Raises `StatusError`."""
         with self._turn:
+            if self._dialect == STANDARD:
+                if first_words(sql)[0] in _STANDARD_CHANGES:
+                    raise ValueRefused(f"{first_words(sql)[0]} returns no rows: run it with execute")
+                return self._execute_standard(sql, needs_rows=True)
             repeatable = MAY_WRITE.search(sql) is None
             ask = partial(self._start, sql, fetch_size, is_query=True, repeatable=repeatable)
             return self._result(sql, fetch_size, ask, repeatable=repeatable)
+
+    @overload
+    def _execute_standard(self, sql: str, *, needs_rows: Literal[True]) -> Result: ...
+
+    @overload
+    def _execute_standard(self, sql: str) -> Result | None: ...
+
+    def _execute_standard(self, sql: str, *, needs_rows: bool = False) -> Result | None:
+        from iotdb_cluster.client.standard_result import StandardResult
+
+        verb = first_words(sql)[0]
+        repeatable = verb not in ("CREATE", "DROP")
+
+        def ask() -> QueryHandle:
+            started = self._sql.start_standard(sql, self._standard_settings, repeatable=repeatable)
+            self._note_warning(warning_text(started.first.warnings))
+            return replace(started, on_message=self._note_warning)
+
+        self.warning = None
+        unread = [ask()]
+        if unread[0].first.parts:
+            return StandardResult(
+                sql, FETCH_ROWS, lambda: unread.pop() if unread else ask(), turn=self._turn, warn=self._warn
+            )
+        if needs_rows:
+            raise ValueRefused("the statement returns no rows: run it with execute")
+        self._account.time_zone = unread[0].first.timeZone
+        if verb in _STANDARD_SETTINGS:
+            self._standard_settings = [*(each for each in self._standard_settings if each != sql), sql]
+        return None
 
     def _result(self, sql: str, fetch_size: int, ask: Callable[[], QueryHandle], *, repeatable: bool) -> Result:
         return Result(
@@ -542,6 +585,8 @@ class BaseSession:
         A statement that may have had an effect is never retried, not even with `repeatable`: `INSERT ... VALUES(now(),
         ...)` would write a second row.
         """
+        if self._dialect == STANDARD:
+            return self._execute_standard(sql)
         if first_words(sql)[0] in READING:
             return self.query(sql, fetch_size=fetch_size)
         self._check_statements([sql])
@@ -557,6 +602,8 @@ class BaseSession:
         self.warning = None
         if not statements:
             return
+        if self._dialect == STANDARD:
+            raise ValueRefused("standard SQL has no batches: run each statement with execute")
         self._check_statements(statements)
         try:
             self.warning = warning_in(self._sql.batch(statements))
@@ -589,13 +636,14 @@ class BaseSession:
 
     @property
     def dialect(self) -> str:
-        """The dialect of SQL: `current` or `2020`. Setting it logs in again, which ends the open queries."""
-        return self._account.dialect.value
+        """The dialect of SQL: `current`, `2020` or `standard`. Setting it logs in again, which ends open queries."""
+        return self._dialect
 
     @dialect.setter
     def dialect(self, name: str | None) -> None:
         with self._turn:
-            self._account.dialect = _dialect_of(name)
+            self._dialect = _dialect_of(name)
+            self._account.dialect = _dialect_at_login(self._dialect)
             self._logins.close()
 
     @property
@@ -701,13 +749,19 @@ def warning_in(message: str | None) -> str | None:
     return message if message and message.startswith(WARNING) else None
 
 
-def _dialect_of(name: str | None) -> SqlDialect:
+def _dialect_of(name: str | None) -> str:
     """Return the SQL dialect that the argument chooses, or else the environment. The default is the current one."""
     chosen = (os.environ.get(DIALECT_VARIABLE) or SqlDialect.CURRENT) if name is None else name
-    if chosen not in tuple(SqlDialect):
+    if chosen not in (*SqlDialect, STANDARD):
         source = DIALECT_VARIABLE if name is None else "dialect"
-        raise ValueRefused(f"{source} is {chosen!r}, but there is no such dialect: choose 'current' or '2020'")
-    return SqlDialect(chosen)
+        choices = "'current', '2020' or 'standard'"
+        raise ValueRefused(f"{source} is {chosen!r}, but there is no such dialect: choose {choices}")
+    return str(chosen)
+
+
+def _dialect_at_login(name: str) -> SqlDialect:
+    """Return the dialect whose rules hold for a session's other calls, such as its writes."""
+    return SqlDialect.CURRENT if name == STANDARD else SqlDialect(name)
 
 
 def _request(struct: Callable[..., Any], **fields: object) -> Callable[[int], tuple[Any]]:

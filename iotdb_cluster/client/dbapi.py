@@ -40,10 +40,11 @@ from iotdb_cluster.client.dbapi_types import (
 )
 from iotdb_cluster.client.result import TIME, Result
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import RowsRefused
+from iotdb_cluster.errors import RowsRefused, ValueRefused
 from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.sql.tokens import pieces
 from iotdb_cluster.tls import File
+from iotdb_cluster.types.dialect import STANDARD
 from iotdb_cluster.types.schema import DataType, LogicalType
 
 __all__ = [
@@ -284,4 +285,9 @@ def connect(
             elapsed_times=elapsed_times,
             **secure,
         )
+        if session.dialect == STANDARD:
+            raise ValueRefused(
+                "this DB-API has only IoTDB's SQL: for standard SQL, use Session(dialect='standard'), or psycopg with "
+                "the PostgreSQL port"
+            )
     return Connection(session)

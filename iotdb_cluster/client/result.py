@@ -65,7 +65,7 @@ class QueryHandle:
 
     login: Login
     first: Any
-    """The node's first response, a `QueryAnswer`.
+    """The node's first response, a `QueryAnswer` or a `StandardSqlAnswer`.
 
     If it has `isAll`, there are no more rows, and the query is closed.
     """
@@ -149,6 +149,11 @@ class Result:
 
         Pages may differ in the types of such a column. Set this before the first row is read.
         """
+        self.has_texts = False
+        """For Arrow tables of standard SQL: dates, local times, intervals and arrays become strings, for CSV and JSON.
+
+        Set this before the first row is read.
+        """
         self._may_run_again = repeatable
         self._is_over = False
         self._was_cut_off = False
@@ -217,6 +222,9 @@ class Result:
                 f"this result was read before, so none of its {rows_before:,} {plural(rows_before, 'row')} is left. "
                 "Keep the first DataFrame or table in a variable, or run the query again"
             )
+        return self._joined(pages)
+
+    def _joined(self, pages: list[Page]) -> Page:
         return joined(pages, self.types)
 
     def _read_untouched(self) -> list[Page]:
@@ -317,15 +325,8 @@ class Result:
 
         Integer columns with gaps become floats, or `Int64` if a float would round them. `dates` is as for `to_arrow`.
         """
-        pandas = import_optional("pandas")
-        table = self.to_arrow(dates=dates)
-        frame = table.to_pandas()
-        for place, column in enumerate(table.columns):
-            if column.null_count and _has_large_integers(column):
-                frame.isetitem(place, column.to_pandas(types_mapper={pa.int64(): pandas.Int64Dtype()}.get))
-            elif pa.types.is_timestamp(column.type) and is_utc(column.type.tz):
-                # Arrow has read the system's file of UTC, which a container's mount may have overwritten.
-                frame.isetitem(place, frame.iloc[:, place].dt.tz_convert(UTC))
+        import_optional("pandas")  # Without it, no row may be consumed.
+        frame = frame_of(self.to_arrow(dates=dates))
         return frame.set_index(TIME) if self.has_time else frame
 
     def close(self) -> None:
@@ -335,13 +336,14 @@ class Result:
         with self._turn:
             self._is_over = True
             self._was_cut_off = True
-            opened = self._opened
-            if opened.first.isAll:
-                return
-            query_id = opened.first.answer.queryId
-            request = structs.TSCloseOperationReq(sessionId=opened.login.session_id, queryId=query_id)
-            with suppress(ClusterError):
-                opened.login.client.call("closeOperation", (request,), opened.timeout_ms)
+            if not self._opened.first.isAll:
+                with suppress(ClusterError):
+                    self._close_on_node()
+
+    def _close_on_node(self) -> None:
+        opened = self._opened
+        request = structs.TSCloseOperationReq(sessionId=opened.login.session_id, queryId=opened.first.answer.queryId)
+        opened.login.client.call("closeOperation", (request,), opened.timeout_ms)
 
     def __enter__(self) -> Self:
         return self
@@ -352,7 +354,7 @@ class Result:
     @property
     def _time(self) -> pa.DataType:
         """Arrow's type for the times. It is made on demand: pyarrow then imports pandas, which takes half a second."""
-        return _arrow_time(self.zone, self.precision)
+        return arrow_time(self.zone, self.precision)
 
     def _with_dates(self, table: pa.Table) -> pa.Table:
         from iotdb_cluster.client.statement_trees import labels_of_times
@@ -433,6 +435,19 @@ class Result:
         return opened.login.client.start_call("fetchResults", (request,), opened.timeout_ms)
 
 
+def frame_of(table: pa.Table) -> DataFrame:
+    """Convert a table for pandas, without rounding large integers in columns with gaps."""
+    pandas = import_optional("pandas")
+    frame: DataFrame = table.to_pandas()
+    for place, column in enumerate(table.columns):
+        if column.null_count and _has_large_integers(column):
+            frame.isetitem(place, column.to_pandas(types_mapper={pa.int64(): pandas.Int64Dtype()}.get))
+        elif pa.types.is_timestamp(column.type) and is_utc(column.type.tz or ""):
+            # Arrow has read the system's file of UTC, which a container's mount may have overwritten.
+            frame.isetitem(place, frame.iloc[:, place].dt.tz_convert(UTC))
+    return frame
+
+
 def import_optional(module: str) -> Any:
     """Import an optional library. If it is missing, raise `CommandRefused` with the command that installs it."""
     try:
@@ -442,7 +457,7 @@ def import_optional(module: str) -> Any:
 
 
 @lru_cache
-def _arrow_time(zone: tzinfo, precision: Precision) -> pa.DataType:
+def arrow_time(zone: tzinfo, precision: Precision) -> pa.DataType:
     """Return Arrow's type for timestamps in a zone, or in UTC if Arrow cannot name the zone, such as +08:00:30."""
     try:
         return pa.timestamp(precision.value, zone)

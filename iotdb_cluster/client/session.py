@@ -36,7 +36,7 @@ from iotdb_cluster.types.paths import stored_nodes
 def check_time_units(session: BaseSession, times: Times) -> None:
     """Refuse times in a wrong unit, unless all nodes do that. Delete when the minimum format is 14."""
     if not session.nodes_check_time_units:
-        is_current, are_elapsed = session.dialect == SqlDialect.CURRENT, session.write_choices.elapsed_times
+        is_current, are_elapsed = session.dialect != SqlDialect.V2020, session.write_choices.elapsed_times
         check_for_old_nodes(times, session.precision, is_current=is_current, are_elapsed=are_elapsed)
 
 
@@ -52,8 +52,8 @@ class Session(BaseSession):
     - `direct`: send rows to the leaders of their data groups, so that no node has to forward them. A large table is
       divided, and its leaders are called in parallel. Leaders need not be among `nodes`; these take the rows of one
       that cannot be reached. `insert_rows` always goes to one node, as all calls do without `direct`.
-    - `dialect` of SQL: `"current"`, that of Apache IoTDB 2, or `"2020"` (docs/dialect-2020.md). The default is the
-      variable `IOTDB_DIALECT`, or else the current dialect.
+    - `dialect` of SQL: `"current"`, that of Apache IoTDB 2, `"2020"` (docs/dialect-2020.md), or `"standard"`
+      (docs/standard-sql.md). The default is the variable `IOTDB_DIALECT`, or else the current dialect.
     - `keep_last`: let a value replace another one of its call that has the same timestamp, or one of an earlier call
       whose time differs only below the cluster's unit. The write methods also take this argument for a single call.
     - `keep_all`: move a row that would replace such a value, or one that an earlier call has written with the same

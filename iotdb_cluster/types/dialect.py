@@ -30,6 +30,8 @@ The default password is then refused. The key needs no proof, because it only ta
 DEFAULT_PASSWORD_REFUSED = "default_password_refused"
 """The key in the response to `openSession` that tells `DefaultPasswordRefused` from a wrong password."""
 DIALECT_VARIABLE = "IOTDB_DIALECT"
+STANDARD = "standard"
+"""The name by which users choose standard SQL. It is no `SqlDialect`, because a node does not parse it."""
 
 
 class SqlDialect(StrEnum):

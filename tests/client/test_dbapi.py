@@ -206,7 +206,7 @@ def test_a_connection_has_the_dialect_that_it_asks_for(node):
         connection.session.dialect = "2020"
         assert "version" == cursor.execute("SHOW VERSION").description[0][0].strip()
         assert "2020" == connection.session.dialect
-    with pytest.raises(iotdb_cluster.Error, match="'today', but there is no such dialect: choose 'current' or '2020'"):
+    with pytest.raises(iotdb_cluster.Error, match="'today', but there is no such dialect: choose 'current', '2020'"):
         iotdb_cluster.connect([node.client_address], dialect="today")
 
 

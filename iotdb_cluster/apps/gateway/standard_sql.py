@@ -33,11 +33,10 @@ from iotdb_cluster.types.dates.posix_zones import posix_name
 from iotdb_cluster.types.dates.time_zones import normalised
 from iotdb_cluster.types.dialect import REMOTE_CLIENT
 from iotdb_cluster.types.processes.gateway_proof import forwarded_for
-from iotdb_cluster.types.processes.sql_process import BROWSER_OPTION
+from iotdb_cluster.types.processes.sql_process import ALL_DATABASES, BROWSER_OPTION
 
 ROW_LIMIT = 10_000
 PARAMETERS_MAX_COUNT = 65_535
-ALL_DATABASES = "root"
 _PART_MAX_BYTES = 1 << 20
 """The bytes of a result, in Arrow's format, that are converted to JSON at once. The JSON may be much larger."""
 _OR_STREAM = f"or send the header Accept with {CSV} or {ARROW}, which have no limit"

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import numpy as np
 import plotext
+import pyarrow as pa
 from numpy.typing import NDArray
 from rich.text import Text
 
@@ -13,6 +14,7 @@ from iotdb_cluster.cli.shell.outages import first_after_outages
 from iotdb_cluster.cli.text import short_names
 from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.client.result import Result, import_optional
+from iotdb_cluster.client.standard_result import StandardResult
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
@@ -24,6 +26,8 @@ TICKS = 4
 POINTS_MAX = 2_000
 """The approximate limit on the points drawn for one curve, because a terminal cannot show more."""
 
+_DRAWN_TYPES = (pa.types.is_boolean, pa.types.is_integer, pa.types.is_floating, pa.types.is_decimal)
+
 Curve = tuple[str, NDArray[np.datetime64], NDArray[np.float64]]
 
 
@@ -32,6 +36,8 @@ def curves_of(result: Result) -> list[Curve]:
 
     Raises `CommandRefused` if there is nothing to draw.
     """
+    if isinstance(result, StandardResult):
+        return _curves_of_table(result.to_arrow())
     if not result.has_time:
         result.close()
         raise CommandRefused("only a result with times can be drawn: raw values, FILL or GROUP BY a time window")
@@ -46,6 +52,25 @@ def curves_of(result: Result) -> list[Curve]:
         if keep.any():
             rows = order[keep[order]]
             curves.append((label, page.times[rows].astype(f"datetime64[{result.precision}]"), values[rows]))
+    if not curves:
+        raise CommandRefused("there are no numbers to draw")
+    return curves
+
+
+def _curves_of_table(table: pa.Table) -> list[Curve]:
+    """Return the curves of a result of standard SQL, over its first column of times."""
+    place = next((at for at, kind in enumerate(table.schema.types) if pa.types.is_timestamp(kind) and kind.tz), None)
+    if place is None:
+        raise CommandRefused("only a result with times can be drawn: select time, or a bucket of it")
+    table = table.filter(table.column(place).is_valid())
+    times = table.column(place).cast(pa.int64()).to_numpy().astype("datetime64[us]")
+    order = np.argsort(times, kind="stable")
+    curves = []
+    for label, column in zip(table.column_names, table.columns, strict=True):
+        if any(is_drawn(column.type) for is_drawn in _DRAWN_TYPES):
+            values = column.cast(pa.float64(), safe=False).to_numpy()
+            if len(rows := order[np.isfinite(values[order])]):
+                curves.append((label, times[rows], values[rows]))
     if not curves:
         raise CommandRefused("there are no numbers to draw")
     return curves

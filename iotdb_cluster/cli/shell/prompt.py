@@ -12,10 +12,9 @@ from rich.console import Console
 from iotdb_cluster.cli.shell.completion import SqlCompleter
 from iotdb_cluster.cli.shell.statements import Quit, Statements
 from iotdb_cluster.client.base_session import READING, first_words
-from iotdb_cluster.client.interactive.script import is_complete, may_have_password
+from iotdb_cluster.client.interactive.script import may_have_password
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import ClusterError
-from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.system.manual import with_manual_paths
 
 HISTORY_VARIABLE = "IOTDB_HISTORY"
@@ -44,7 +43,7 @@ def run_prompt(session: InternalSession, statements: Statements, console: Consol
     def _enter(event: KeyPressEvent) -> None:
         buffer = event.current_buffer
         ends_with_empty_line = buffer.document.current_line.strip() == ""
-        if is_complete(buffer.text, RULES[session.dialect]) or ends_with_empty_line:
+        if statements.is_complete(buffer.text) or ends_with_empty_line:
             buffer.validate_and_handle()
         else:
             buffer.insert_text("\n")

@@ -10,11 +10,12 @@ from pathlib import Path
 import pyarrow as pa
 from rich.console import Console
 
+from iotdb_cluster.cli.shell import standard
 from iotdb_cluster.cli.shell.table import show_table
 from iotdb_cluster.client.interactive.advice import message_with_hints, notes_for
 from iotdb_cluster.client.interactive.confirmations import confirmation_for
 from iotdb_cluster.client.interactive.schema_lookup import parsed
-from iotdb_cluster.client.interactive.script import COMMAND, first_of
+from iotdb_cluster.client.interactive.script import COMMAND, first_of, is_complete
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.tables.arrow import with_blob_texts
@@ -23,6 +24,7 @@ from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.sql.tree import Query
 from iotdb_cluster.system.new_files import synced
 from iotdb_cluster.system.terminal import utf_8_output
+from iotdb_cluster.types.dialect import STANDARD
 from iotdb_cluster.types.messages.wording import plural
 
 _PICTURE = re.compile(r"""(?!select\s)(?P<path>(?P<quote>['"]?).+?\.png(?P=quote))(?:\s|$)""", re.IGNORECASE)
@@ -37,8 +39,9 @@ A statement ends with ; or where it is complete; an empty line sends what is the
   SELECT LAST temperature FROM root.plant.*                          the newest values
   INSERT INTO root.plant.press(time, temperature) VALUES(now(), 20.5)
   DELETE FROM root.plant.press.** WHERE time < now() - 30d           values; DELETE TIMESERIES: whole series
-
-  \\dialect [current|2020]         show or switch the dialect of SQL
+"""
+_COMMANDS_HELP = """\
+  \\dialect [NAME]                 show or switch the dialect of SQL: current, 2020, or standard for joins
   \\plot [FILE.png] [SELECT ...]   draw a query, or the last one, here or into a file
   \\i FILE                         run the statements of a file
   help, \\h                        this page; docs/sql.md has every statement with an example
@@ -92,14 +95,40 @@ class Statements:
         position = 0
         while True:
             # A command may have switched the dialect, and with it the escapes in strings.
-            each, position = first_of(text, RULES[self._session.dialect], position)
+            each, position = self._first_of(text, position)
             if not each:
                 return
             each = WORDS.get(each.lower(), each)
             if each.startswith(COMMAND):
                 self._command(each)
+            elif self._is_standard:
+                self._standard_statement(each)
             else:
                 self._statement(each)
+
+    @property
+    def _is_standard(self) -> bool:
+        return self._session.dialect == STANDARD
+
+    def _first_of(self, text: str, position: int) -> tuple[str, int]:
+        if self._is_standard:
+            return standard.first_of(text, position)
+        return first_of(text, RULES[self._session.dialect], position)
+
+    def is_complete(self, text: str) -> bool:
+        """Tell whether Enter at the prompt should run the text, instead of beginning another line."""
+        if self._is_standard:
+            return text.strip().lower() in WORDS or standard.is_complete(text)
+        return is_complete(text, RULES[self._session.dialect])
+
+    def _standard_statement(self, sql: str) -> None:
+        question = standard.question_before(sql)
+        if self._confirm and question and not self._confirm(question):
+            raise CommandRefused("cancelled: nothing was changed")
+        with self._cancelled_when_interrupted():
+            self._execute(sql)
+        if self._session.warning:
+            print(self._session.warning, file=sys.stderr)
 
     def _statement(self, sql: str) -> None:
         with self._cancelled_when_interrupted():
@@ -138,6 +167,7 @@ class Statements:
             raise
 
     def _show(self, result: Result) -> int:
+        result.has_texts = self._shape != "parquet"
         if self._shape == TABLE:
             if self._output is not None:
                 with synced(self._output.open("w", encoding="utf-8")) as text_file:
@@ -154,7 +184,8 @@ class Statements:
         from iotdb_cluster.apps.import_export.guard import guarded_tables
 
         write = WRITERS[self._shape]
-        rows: tuple[pa.Schema, Iterator[pa.Table]] = result.schema, map(with_blob_texts, result.tables())
+        tables = result.tables() if self._is_standard else map(with_blob_texts, result.tables())
+        rows: tuple[pa.Schema, Iterator[pa.Table]] = result.schema, tables
         rows = guarded_tables(*rows) if self._guard else rows
         if self._output is not None:
             with synced(self._output.open("wb")) as file:
@@ -183,7 +214,7 @@ class Statements:
             case "\\q" | "\\quit":
                 raise Quit
             case "\\h" | "\\help" | "\\?":
-                self._console.print(HELP, markup=False)
+                self._console.print(f"{standard.HELP if self._is_standard else HELP}\n{_COMMANDS_HELP}", markup=False)
             case "\\dialect":
                 if rest:
                     self._session.dialect = rest.lower()
@@ -218,7 +249,7 @@ class Statements:
         sql = (rest[picture.end() :] if picture else rest).strip() or self._last_query
         if not sql:
             raise CommandRefused("\\plot: nothing was queried yet")
-        statement = parsed(sql, RULES[self._session.dialect], self._session)
+        statement = None if self._is_standard else parsed(sql, RULES[self._session.dialect], self._session)
         if isinstance(statement, Query) and statement.into:
             raise CommandRefused("\\plot: a SELECT INTO would write its points; plot a query of its target instead")
         with self._cancelled_when_interrupted():

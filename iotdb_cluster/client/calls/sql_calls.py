@@ -53,6 +53,16 @@ class SqlCalls:
 
         return self._logins.failover_for().run(attempt, repeatable=repeatable, patient=True)
 
+    def start_standard(self, sql: str, settings: Sequence[str], *, repeatable: bool) -> QueryHandle:
+        """Send a statement in standard SQL like `start`. `settings` are the SET statements that hold for it."""
+
+        def attempt(login: Login, timeout_ms: int) -> QueryHandle:
+            answer = login.client.call("standardSql", (login.session_id, sql, settings), timeout_ms)
+            check(answer.status)
+            return QueryHandle(login, answer, self._timeout_ms)
+
+        return self._logins.failover_for().run(attempt, repeatable=repeatable, patient=True)
+
     def _ask(self, login: Login, request: Any, timeout_ms: int, *, is_query: bool) -> Any:
         if is_query:
             return login.client.call("query", (request, timeout_ms), timeout_ms)

@@ -1,9 +1,9 @@
-"""The gateway's client for the PostgreSQL port. It runs one statement, and gets the result in Arrow's format."""
+"""The client with which a gateway or a node runs statements on the PostgreSQL port, with results in Arrow's format."""
 
 import struct
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from math import inf
 from typing import Self
 
@@ -32,6 +32,8 @@ LOGIN_TIMEOUT_S = 60.0
 """The time limit of a login. The first login waits until the process behind the port has started."""
 MESSAGE_MAX_BYTES = 64 << 20
 POLL_S = 0.25
+AFTER_ERROR_S = 1.0
+"""How long to wait after an error until the port is ready again."""
 
 
 def _oid_of(value: str | float | None) -> int:
@@ -56,6 +58,10 @@ class ArrowClient:
         self._is_abandoned = is_abandoned
         self.warnings: list[str] = []
         """The warnings that the port has sent so far."""
+        self.time_zone = ""
+        """The time zone of the connection, as the port has last reported it."""
+        self.is_ready = False
+        """True if the port waits for the next statement. That is so after a whole result, and after most errors."""
         with self._as_pg_errors():
             stream = Stream(dial(address, LOGIN_TIMEOUT_S))
             stream.tune()
@@ -65,7 +71,14 @@ class ArrowClient:
         return self
 
     def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
         self._channel.stream.close()
+
+    def has_hung_up(self) -> bool:
+        """Tell whether the port has closed the connection, as it does after a long idle time."""
+        return self._channel.stream.has_hung_up()
 
     def log_in(self, user: str, password: str, options: Mapping[str, str], tls: Tls | None) -> None:
         """Log in with a password. `options` go into the startup message, such as `database` and `timezone`."""
@@ -88,29 +101,30 @@ class ArrowClient:
         `parameters` are the values of `$1`, `$2`, ... Each has the type that it would have as a constant. A statement
         that returns no rows, such as SET, has no columns.
         """
+        parts = map(pa.py_buffer, self.parts(sql, parameters))
+        first = next(parts, None)
+        schema = pa.schema([]) if first is None else pa.ipc.read_schema(first)
+        return schema, (pa.ipc.read_record_batch(part, schema) for part in parts)
+
+    def parts(self, sql: str, parameters: Sequence[str | float | None] = ()) -> Iterator[bytes]:
+        """Run a statement like `query`, and yield the schema and the batches as messages of Arrow's IPC format."""
         if "\0" in sql:
             raise PgError(SqlState.CHARACTER_NOT_IN_REPERTOIRE, "the statement has a zero byte")
         unnamed, none = string(""), struct.pack("!H", 0)
         encoded = [None if value is None else str(value).encode(errors="replace") for value in parameters]
         types = struct.pack(f"!H{len(parameters)}I", len(parameters), *map(_oid_of, parameters))
         values = b"".join(int32(-1) if value is None else int32(len(value)) + value for value in encoded)
+        self.is_ready = False
+        # The port bounds the time of a query, and the system notices a machine that is gone.
         with self._as_pg_errors():
             self._channel.send(FromClient.PARSE, unnamed + string(sql) + types)
             self._channel.send(FromClient.BIND, 2 * unnamed + none + struct.pack("!H", len(encoded)) + values + none)
             self._channel.send(FromClient.DESCRIBE, b"P" + unnamed)
             self._channel.send(FromClient.EXECUTE, unnamed + int32(0))
             self._channel.send(FromClient.SYNC)
-        parts = self._parts()
-        first = next(parts, None)
-        schema = pa.schema([]) if first is None else pa.ipc.read_schema(first)
-        return schema, (pa.ipc.read_record_batch(part, schema) for part in parts)
-
-    def _parts(self) -> Iterator[pa.Buffer]:
-        # The port bounds the time of a query, and the system notices a machine that is gone.
-        with self._as_pg_errors():
             while (message := self._receive(inf)).kind != FromServer.READY:
                 if message.kind == FromServer.COPY_DATA:
-                    yield pa.py_buffer(message.body.rest())
+                    yield message.body.rest()
 
     def _start_tls(self, tls: Tls, ends_at_s: float) -> None:
         self._channel.send(b"", int32(TLS_REQUEST))
@@ -129,10 +143,23 @@ class ArrowClient:
                 raise ConnectionError("it has not responded in time")
         message = self._channel.receive(MESSAGE_MAX_BYTES, ends_at_s)
         if message.kind == FromServer.ERROR:
-            raise error_in(message.body)
+            error = error_in(message.body)
+            self._skip_to_ready(ends_at_s)
+            raise error
+        self.is_ready = message.kind == FromServer.READY
+        if message.kind == FromServer.PARAMETER_STATUS and message.body.string() == "TimeZone":
+            self.time_zone = message.body.string()
         if message.kind == FromServer.NOTICE:
             self.warnings.append(error_in(message.body).message)
         return message
+
+    def _skip_to_ready(self, ends_at_s: float) -> None:
+        """Read the messages that follow an error. After a fatal error, the port closes the connection instead."""
+        ends_at_s = min(ends_at_s, time.monotonic() + AFTER_ERROR_S)
+        with suppress(OSError):
+            while self._channel.receive(MESSAGE_MAX_BYTES, ends_at_s).kind != FromServer.READY:
+                pass
+            self.is_ready = True
 
     def _has_message(self, ends_at_s: float) -> bool:
         try:

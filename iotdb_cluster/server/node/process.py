@@ -51,6 +51,7 @@ from iotdb_cluster.server.services.methods import client_service, current_client
 from iotdb_cluster.server.services.peers.trust import accepts_empty_secret
 from iotdb_cluster.server.services.pipes import PipeService
 from iotdb_cluster.server.services.relations import RelationService
+from iotdb_cluster.server.services.standard_sql import StandardSqlService
 from iotdb_cluster.server.services.v2020.client import ClientService
 from iotdb_cluster.server.services.v2020.row_batches import node_codec
 from iotdb_cluster.server.services.watched_changes import WatchedChangeService
@@ -145,6 +146,7 @@ class NodeProcess:
         )
         if self._sql_port is not None:
             self._node.introductions.pg_port = settings.pg_port
+            self._standard_sql.port = settings.pg_port
         self._life_threads = {
             name: threading.Thread(target=self._drive, args=(life,), name=name, daemon=True)
             for name, life in {"life": self._node.live, **self._node.background_tasks()}.items()
@@ -216,6 +218,7 @@ class NodeProcess:
         settings, node, parts = self._settings, self._node, self._parts
         clients = Clients(parts.node, parts.writes, node, self._gateway_key)
         clients.statements.queries.in_standard_sql = partial(port_queries, parts.node, self._sql_link.queries)
+        self._standard_sql = StandardSqlService(clients, self._client_tls, self._gateway_key)
         client = client_service(
             ClientService(clients, node),
             BackupService(parts),
@@ -223,6 +226,7 @@ class NodeProcess:
             DeviceService(clients),
             PipeService(clients),
             RelationService(parts),
+            self._standard_sql,
         )
         current = current_codec(codec.limits)
         dialects = {

@@ -98,6 +98,8 @@ class Session:
     """The read consistency; None for the setting `read_consistency`."""
     is_abandoned: Callable[[], bool] = lambda: False
     """A function that returns True if the client has closed the connection whose end also ends this session."""
+    on_end: Callable[[], None] = lambda: None
+    """Called when the session ends, in whatever thread ends it."""
     password: str = field(default="", repr=False)
     """The password of the login, or the one that this session has set since.
 
@@ -218,6 +220,9 @@ class Sessions:
         """Close the session last opened on a connection that ends. Its other sessions stay open, as in IoTDB 0.10."""
         self._end(self._last_of_connection.pop(caller, 0))
 
+    def is_open(self, session: Session) -> bool:
+        return session.id in self._sessions
+
     def statement_id(self) -> int:
         return next(self._statement_ids)
 
@@ -228,7 +233,8 @@ class Sessions:
 
     def _end(self, session_id: int) -> bool:
         """End a session and call `on_end`. Return False if there is no such session."""
-        if self._sessions.pop(session_id, None) is None:
+        if (session := self._sessions.pop(session_id, None)) is None:
             return False
+        session.on_end()
         self.on_end(session_id)
         return True

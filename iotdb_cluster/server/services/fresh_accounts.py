@@ -10,11 +10,14 @@ from typing import Any
 from iotdb_cluster.protocol.rpc.dispatch import Access, Method
 from iotdb_cluster.server.requests.account_checks import AccountChecks, Freshness
 
-_OF_THE_SESSION = ("closeSession", "getTimeZone", "setTimeZone", "closeOperation", "cancelOperation", "fetchResults")
+_OF_THE_SESSION = (
+    "closeSession", "getTimeZone", "setTimeZone", "closeOperation", "cancelOperation", "fetchResults",
+    "fetchStandardSql", "closeStandardSql",
+)  # fmt: skip
 _READS = (
     "executeRawDataQuery", "executeLastDataQuery", "executeAggregationQuery", "executeFastLastDataQueryForOneDevice",
     "executeFastLastDataQueryForOnePrefixPath", "fetchMetadata", "tagKeys", "schemaVersion", "listDevices",
-    "queryDevices", "mayMaintain", "findRelations",
+    "queryDevices", "mayMaintain", "findRelations", "standardSql",
 )  # fmt: skip
 _PARTS_OF_WRITES = ("claimTagKeys", "findRecordings", "reportMoves", "reportRefusal")
 _OF_PIPES = ("pipeView", "pipeStep", "pipeSchema", "pipeTallies", "pipeSeries", "pipeRows", "pipeRemovals")

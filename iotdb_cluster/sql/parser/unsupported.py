@@ -10,7 +10,7 @@ from dataclasses import replace
 from iotdb_cluster.errors import Unsupported
 from iotdb_cluster.sql.parse_error import ParseError
 from iotdb_cluster.sql.parser.reader import Reader
-from iotdb_cluster.types.messages.remedies import NO_TABLE_MODEL, NO_TEMPLATES, NO_TSFILES
+from iotdb_cluster.types.messages.remedies import NO_TABLE_MODEL, NO_TEMPLATES, NO_TSFILES, USE_STANDARD_SQL
 
 NO_FILE_COMMANDS = f"LOAD, UNLOAD, REMOVE and MOVE are not supported. {NO_TSFILES}"
 NO_RELOAD = "LOAD CONFIGURATION is not supported: settings are read when a node starts"
@@ -30,6 +30,7 @@ _STATEMENTS = {
     # Features
     rf"{_VERB} ((DEVICE|SCHEMA) )?TEMPLATES?|{_VERB} TIMESERIES (OF|USING)|SHOW (NODES IN|PATHS)"
     r"|SHOW DEVICES .*WHERE TEMPLATE": NO_TEMPLATES,
+    r"DROP TABLE": f"IoTDB's SQL has no tables. To drop one that was imported with --table, {USE_STANDARD_SQL}",
     rf"{_VERB} (CREATE )?TABLES?|USE|DESC|SET SQL_DIALECT = TABLE|SHOW CURRENT_DATABASE|DELETE DEVICES"
     r"|(CREATE|ALTER|DROP) DATABASE IF": NO_TABLE_MODEL,
     rf"{_VERB} ((STATELESS|STATEFUL) )?TRIGGERS?": (
@@ -38,7 +39,7 @@ _STATEMENTS = {
     ),
     rf"{_VERB} FUNCTION": (
         "user-defined functions are not supported: SHOW FUNCTIONS lists the built-in ones, "
-        "and the PostgreSQL port has more (docs/standard-sql.md)"
+        "and standard SQL has more (docs/standard-sql.md)"
     ),
     rf"{_VERB} (PIPES?|PIPEPLUGINS?|PIPESINKS?|PIPESINKTYPE|PIPESERVER)": (
         "a pipe is no statement here: `iotdb-cluster pipe` creates and runs one (docs/pipes.md). "
@@ -48,8 +49,8 @@ _STATEMENTS = {
         "subscriptions are not supported: poll with SELECT and a condition on the time"
     ),
     rf"{_VERB} (OR REPLACE )?VIEW": (
-        "views are not supported: an alias gives a series a second name, "
-        "and a continuous query stores computed series (docs/downsampling.md)"
+        "IoTDB's views are not supported: an alias gives a series a second name, and a continuous query stores "
+        f"computed series (docs/downsampling.md). To save a query as a view, {USE_STANDARD_SQL}"
     ),
     rf"({_VERB}|LOAD|UNLOAD) (LOADED )?MODELS?|CALL INFERENCE|(SHOW|REMOVE) (AINODES?|AI_DEVICES)": (
         "models are not supported: read the points with a client, and run the model there"
@@ -105,8 +106,7 @@ _STATEMENTS = {
 
 _CLAUSES = {
     r"(DATABASE|FROM|INSERT INTO) \^ (?!ROOT |end|invalid)\w": f"paths begin with 'root.', and {NO_TABLE_MODEL}",
-    r"FROM \^ \( SELECT": "subqueries need the PostgreSQL port (docs/standard-sql.md)",
-    r"DISTINCT \^": "DISTINCT needs the PostgreSQL port (docs/standard-sql.md)",
+    r"DISTINCT \^": f"for DISTINCT, {USE_STANDARD_SQL}",
     r"(ALL|SYSTEM|SECURITY) (TO|FROM) (USER|ROLE) \^": "a privilege needs a path, as in ON root.**",
     r"\. \^ string": "quote a name in a path with backticks",
     r"duration \^ FOR duration": "write RANGE instead of FOR",
@@ -120,6 +120,15 @@ _CLAUSES = {
 
 `^` marks the place of the error. These forms come from other dialects, and IoTDB 2 refuses them, too.
 """
+
+
+_OF_STANDARD_SQL = {
+    r"WITH ": "WITH",
+    r"(EXPLAIN )?SELECT .* JOIN ": "a join",
+    r"(EXPLAIN )?SELECT .*\( (SELECT|WITH) ": "a subquery",
+    r"(EXPLAIN )?SELECT .* (UNION|INTERSECT|EXCEPT) (ALL )?(\( )?SELECT ": "a combination of queries",
+}
+"""Patterns for the words of statements that only standard SQL has, wherever their first error is."""
 
 
 def explained(error: ParseError, reader: Reader) -> ParseError:
@@ -138,6 +147,8 @@ def explained(error: ParseError, reader: Reader) -> ParseError:
     for pattern, refusal in _STATEMENTS.items():
         if re.match(f"({pattern}) ", words):
             raise Unsupported(refusal)
+    if feature := next((name for pattern, name in _OF_STANDARD_SQL.items() if re.match(pattern, words)), None):
+        return replace(error, problem=f"{error.problem}; for {feature}, {USE_STANDARD_SQL}")
     place = bisect_left(reader.tokens, error.start, key=lambda token: token.start_pos)
     around = " ".join([*keys[max(place - 3, 0) : place], "^", *keys[place : place + 2]])
     hint = next((hint for pattern, hint in _CLAUSES.items() if re.search(pattern, around)), None)

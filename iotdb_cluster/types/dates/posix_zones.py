@@ -25,6 +25,11 @@ def posix_name(zone_id: str) -> str:
     return f"GMT{'-' if minutes > 0 else '+'}{abs(minutes) // 60:02}:{abs(minutes) % 60:02}" if minutes else "UTC"
 
 
+def zone_id_of(name: str) -> str:
+    """Convert a zone of standard SQL to the zone id of a session. It is the reverse of `posix_name`."""
+    return duckdb_zone(name).removeprefix("GMT") if OFFSET_ZONE.fullmatch(name) else name
+
+
 def duckdb_zone(name: str) -> str:
     """Convert a zone name for DuckDB, which counts an offset to the east, by flipping the sign of an offset."""
     return name.translate(str.maketrans("+-", "-+")) if OFFSET_ZONE.fullmatch(name) else name

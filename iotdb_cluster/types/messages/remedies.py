@@ -1,8 +1,12 @@
 """The refusals of IoTDB's features that users meet in several places: in SQL, in requests, over HTTP and in files."""
 
+USE_STANDARD_SQL = (
+    "use standard SQL: choose it with --dialect standard or dialect='standard', or connect to the PostgreSQL port "
+    "(docs/standard-sql.md)"
+)
 INSTEAD_OF_TABLES = (
     "write rows with tags as line protocol (docs/ingest.md), "
-    "and query them as tables on the PostgreSQL port (docs/standard-sql.md)"
+    "and query them as tables with --dialect standard, or on the PostgreSQL port (docs/standard-sql.md)"
 )
 NO_TABLE_MODEL = f"the table model is not supported: {INSTEAD_OF_TABLES}"
 NO_TEMPLATES = (

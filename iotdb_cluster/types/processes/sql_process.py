@@ -13,6 +13,9 @@ SPILL_DIRECTORY = "standard_sql"
 EXIT_IDLE = 0
 """The exit status of a process that has had no connection for some minutes. That is no failure."""
 
+ALL_DATABASES = "root"
+"""The name of a database with which a client of the port gets all databases on its search path."""
+
 TLS_REQUEST = 80_877_103
 GSS_REQUEST = 80_877_104
 """The codes with which a client of the port asks for encryption."""

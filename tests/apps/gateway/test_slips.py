@@ -462,7 +462,8 @@ NO_WAY_FOR_SLIPS = {
     "They run as the statements DELETE TIMESERIES and DROP DATABASE": rf"""
         ({CURRENT}|{V2020})(deleteTimeseries|deleteStorageGroups)""",
     "They only read, in standard SQL or by scans, where a time has a type of its own": rf"""
-        \w+\ /api/standard_sql.* | {V2020}(scan|query)Devices | Session\.(scan|newest_rows) | command\ read""",
+        \w+\ /api/standard_sql.* | {V2020}(\w*[sS]tandardSql|(scan|query)Devices) | Session\.(scan|newest_rows)
+        | command\ read""",
     "They copy what is stored": rf"""
         {V2020}(pipe\w+|backup\w+|relayDispute|renameStep|restorePlans|mergeSchema)
         | command\ (backup|restore|pipe|publish|rename|resolve)""",

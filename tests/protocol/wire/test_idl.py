@@ -159,6 +159,7 @@ def test_the_extension_adds_to_the_client_port_what_a_client_may_do_without() ->
         "health",
         "hasDefaultPassword",
         "query",
+        *("standardSql", "fetchStandardSql", "closeStandardSql"),
         "insertBlocks",
         "reportMoves",
         "reportRefusal",

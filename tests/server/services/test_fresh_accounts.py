@@ -12,7 +12,7 @@ from iotdb_cluster.types.dialect import ClientProtocol
 
 
 def test_the_table_names_only_methods_that_need_a_session():
-    services = client_service(*[Mock()] * 6), current_client_service(Mock(), ClientProtocol.V1)
+    services = client_service(*[Mock()] * 7), current_client_service(Mock(), ClientProtocol.V1)
     methods = [pair for service in services for pair in service.methods.items()]
     names = {name.removesuffix("V2") for name, method in methods if method.access is Access.SESSION}
     assert set() == {*fresh_accounts._FRESHNESS, *fresh_accounts._WAIT_THEMSELVES} - names

@@ -24,6 +24,7 @@ from iotdb_cluster.server.services.devices import DeviceService
 from iotdb_cluster.server.services.methods import client_service, data_service, meta_service
 from iotdb_cluster.server.services.pipes import PipeService
 from iotdb_cluster.server.services.relations import RelationService
+from iotdb_cluster.server.services.standard_sql import StandardSqlService
 from iotdb_cluster.server.services.v2020.client import ClientService
 from iotdb_cluster.server.services.watched_changes import WatchedChangeService
 from iotdb_cluster.settings import Settings
@@ -215,6 +216,7 @@ class Process:
             DeviceService(clients),
             PipeService(clients),
             RelationService(parts),
+            StandardSqlService(clients),
         )
         services = {
             settings.local_meta_port: meta_service(parts),

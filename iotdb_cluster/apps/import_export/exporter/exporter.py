@@ -49,6 +49,7 @@ from iotdb_cluster.sql.times import time_literal
 from iotdb_cluster.storage.columns.wide_arrays import most_wide_rows
 from iotdb_cluster.system.lookups import exists
 from iotdb_cluster.system.new_files import make_directories, synced, write_file
+from iotdb_cluster.types.dialect import STANDARD
 from iotdb_cluster.types.parquet_pages import DATA_PAGE_VERSION
 from iotdb_cluster.types.paths import ROOT, split_series, stored_path
 from iotdb_cluster.types.precision import Precision
@@ -177,6 +178,13 @@ def export_query(
         raise CommandRefused(f"{target}: there is no directory {target.parent}; make it first")
     file = TargetFile(target, may_replace=may_replace)
     file.check_free()
+    if session.dialect == STANDARD and source.partition(".")[0] != ROOT:
+        if resume or typed_header or form != PLAIN or kind == LINES:
+            raise CommandRefused(
+                "a query in standard SQL has no order to resume from, and no series: leave out --resume, --form and "
+                "--typed-header, and write CSV, JSON or Parquet"
+            )
+        return _export_standard(session, source, file, kind, on_progress, guard=guard)
     parts = Parts(target)
     state = parts.begin(source, resume=resume)
     is_query = source.lower().split(None, 1)[:1] == ["select"]
@@ -210,6 +218,25 @@ def export_query(
             file.note_values()
     parts.remove()
     return Exported(rows, file.kept)
+
+
+def _export_standard(
+    session: InternalSession,
+    query: str,
+    file: TargetFile,
+    kind: str,
+    on_progress: Callable[[int], None],
+    *,
+    guard: bool,
+) -> Exported:
+    """Write the result of a query in standard SQL while it arrives."""
+    with session.query(query) as result, file.writing() as out:
+        result.has_texts = kind != PARQUET
+        result.on_rows = on_progress
+        _check_headings(result.schema, kind)
+        rows: tuple[pa.Schema, Iterator[pa.Table]] = result.schema, map(file.noted, result.tables())
+        count = WRITERS[kind](*(guarded_tables(*rows) if guard and kind == CSV else rows), out)
+    return Exported(count, file.kept)
 
 
 @dataclass(frozen=True, slots=True)

@@ -121,6 +121,8 @@ def _in_json(column: pa.ChunkedArray) -> list[Any]:
     values: list[Any] = (
         time_texts(column) if pa.types.is_timestamp(column.type) else as_digits(plain_floats(column))
     ).to_pylist()
+    if pa.types.is_decimal(column.type):
+        return [None if value is None else (float if column.type.scale else int)(value) for value in values]
     if not pa.types.is_floating(column.type):
         return values
     return [str(value) if value is not None and not math.isfinite(value) else value for value in values]

@@ -55,7 +55,7 @@ class _ColumnsChanged(PgError):
 class RequestLoop:
     """Receives and handles the messages of one logged-in client.
 
-    With `sends_arrow`, results are sent in Arrow's format, which only our HTTP gateway asks for.
+    With `sends_arrow`, results are sent in Arrow's format, which only our gateway and our node ask for.
     """
 
     def __init__(
@@ -157,11 +157,16 @@ class RequestLoop:
     def _parsed(self, text: str) -> commands.Statement:
         self._backend.note_statement(text)
         try:
-            return self._session.parse(text)
+            statement = self._session.parse(text)
         except PgError as error:
             if error.state is not SqlState.QUERY_CANCELED:
                 self._backend.note_statement("")  # A refused statement may have a password.
             raise
+        if self._sends_arrow and isinstance(statement, commands.Begin):
+            # The next statement may use another connection, so a ROLLBACK could not undo it.
+            text = "transactions need a client of the PostgreSQL port: here, each statement takes effect at once"
+            raise PgError(SqlState.FEATURE_NOT_SUPPORTED, text)
+        return statement
 
     def _send_ready(self) -> None:
         self._backend.note_idle(_IDLE_STATES[self._session.transaction.status])
@@ -290,7 +295,8 @@ class RequestLoop:
     def _send_copy(self, rows: RowStream, form: commands.CopyFormat) -> int:
         """Send all rows as the output of COPY, and return their number."""
         if self._sends_arrow:
-            raise PgError(SqlState.FEATURE_NOT_SUPPORTED, "COPY is not supported over HTTP: send Accept: text/csv")
+            text = "COPY needs a client of the PostgreSQL port: use iotdb-cluster export, or over HTTP Accept: text/csv"
+            raise PgError(SqlState.FEATURE_NOT_SUPPORTED, text)
         count = 0
 
         def counted() -> Iterator[pa.RecordBatch]:

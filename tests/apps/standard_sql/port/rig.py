@@ -88,9 +88,12 @@ def sql_port(node: RunningNode, **settings: Any) -> Iterator[Port]:
         )
         thread = threading.Thread(target=server.run, name="standard_sql")
         thread.start()
+        service = node._process._standard_sql
+        earlier_port, service.port = service.port, listener.getsockname()[1]
         try:
-            yield Port(listener.getsockname()[1], server, exits)
+            yield Port(service.port, server, exits)
         finally:
+            service.port = earlier_port
             server.close()
             thread.join(TIMEOUT_S)
 
