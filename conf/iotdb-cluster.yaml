@@ -174,8 +174,8 @@ replica_num: 1
 
 # ---- Standard SQL on the PostgreSQL port. The first connection starts a separate process for it.
 
-# Read-only port for PostgreSQL's clients: Grafana, psql and BI tools. 0: none. If another program uses it,
-# the node starts without it.
+# Port for standard SQL and PostgreSQL's clients, such as Grafana. 0: none. If another program uses it, the
+# node starts without it.
 #pg_port: 15432
 
 # The address on which pg_port listens; 0.0.0.0 or :: for every interface.

@@ -375,7 +375,7 @@ class Settings:
 
     pg_port: int = POSTGRESQL.setting(
         PG_PORT,
-        "Read-only port for PostgreSQL's clients: Grafana, psql and BI tools. 0: none. If another program uses it, the "
+        "Port for standard SQL and PostgreSQL's clients, such as Grafana. 0: none. If another program uses it, the "
         "node starts without it.",
         _between(0, 65_535),
     )

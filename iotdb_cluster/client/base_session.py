@@ -134,8 +134,8 @@ class BaseSession:
         given = [nodes] if isinstance(nodes, str) else nodes
         addresses = [each for node in given for each in (parse_addresses([node]) if isinstance(node, str) else [node])]
         self._dialect = _dialect_of(dialect)
-        self._standard_settings: list[str] = []
-        """The statements of standard SQL that have changed a variable. They must hold at every node."""
+        self._standard_settings: dict[object, str] = {}
+        """The last statement of standard SQL that has changed each variable, in their order. Every node gets them."""
         zone = time_zone or local_time_zone()
         self._account = Account(user, password, zone, _dialect_at_login(self._dialect), ClientKind.TOOL)
         self._account.has_elapsed_times = elapsed_times
@@ -545,11 +545,11 @@ class BaseSession:
     def _execute_standard(self, sql: str, *, needs_rows: bool = False) -> Result | None:
         from iotdb_cluster.client.standard_result import StandardResult
 
-        verb = first_words(sql)[0]
+        verb, variable = first_words(sql)
         repeatable = verb not in ("CREATE", "DROP")
 
         def ask() -> QueryHandle:
-            started = self._sql.start_standard(sql, self._standard_settings, repeatable=repeatable)
+            started = self._sql.start_standard(sql, list(self._standard_settings.values()), repeatable=repeatable)
             self._note_warning(warning_text(started.first.warnings))
             return replace(started, on_message=self._note_warning)
 
@@ -563,7 +563,9 @@ class BaseSession:
             raise ValueRefused("the statement returns no rows: run it with execute")
         self._account.time_zone = unread[0].first.timeZone
         if verb in _STANDARD_SETTINGS:
-            self._standard_settings = [*(each for each in self._standard_settings if each != sql), sql]
+            key = sql if variable in ("", "SESSION", "LOCAL") else variable
+            self._standard_settings.pop(key, None)
+            self._standard_settings[key] = sql
         return None
 
     def _result(self, sql: str, fetch_size: int, ask: Callable[[], QueryHandle], *, repeatable: bool) -> Result:

@@ -9,10 +9,12 @@ from decimal import Decimal
 import asyncpg
 import pandas as pd
 import psycopg
+import pyarrow as pa
 import pytest
 import sqlalchemy
 
 from iotdb_cluster.cli.local.cluster import LOOPBACK, LocalCluster
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from tests.apps.standard_sql.port.rig import ENDLESS, PRESS_COLUMNS, PRESS_ROWS, write_works
 from tests.interop.current_clients import go, java
@@ -21,18 +23,34 @@ from tests.interop.test_current_clients import TALK_S, talk
 pytestmark = pytest.mark.process
 
 START = datetime(2024, 3, 31, tzinfo=UTC)
+REPORT = "SELECT site, sum(rated) AS total FROM press JOIN lab.machines USING (site) GROUP BY 1 ORDER BY 1"
 
 
 @pytest.fixture(scope="module")
-def pg_port(tmp_path_factory):
+def cluster(tmp_path_factory):
     cluster = LocalCluster.open(tmp_path_factory.mktemp("postgres"), node_count=1, with_gateways=True)
     try:
         cluster.start_on_free_ports()
         with Session([(LOOPBACK, cluster.nodes[0].client_port)]) as session:
             write_works(session)
-        yield cluster.nodes[0].pg_port
+        yield cluster
     finally:
         cluster.stop()
+
+
+@pytest.fixture
+def pg_port(cluster):
+    return cluster.nodes[0].pg_port
+
+
+@pytest.fixture
+def machines(cluster):
+    """The table `lab.machines`, for the time of one test."""
+    with InternalSession([(LOOPBACK, cluster.nodes[0].client_port)]) as session:
+        session.relations.store_table("root.lab", "machines", pa.table({"site": ["bonn", "ulm"], "rated": [5, 7]}))
+        yield
+        for relation in session.relations.list("root.lab"):
+            session.relations.drop(relation.database, relation.name, relation.kind)
 
 
 @pytest.fixture
@@ -64,12 +82,29 @@ def url(pg_port):
 def test_psql(url, command, lines):
     # The columns of \l and \du depend on the version of psql, so only the first ones are compared.
     width = {r"\l": 3, r"\du": 1}.get(command)
+    assert [line.split("|")[:width] for line in lines] == [line.split("|")[:width] for line in psql(url, command)]
+
+
+def psql(url, *commands):
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PG")}
-    done = subprocess.run(
-        ["psql", url, "-XAtc", command], env=environment, capture_output=True, text=True, timeout=TALK_S, check=False
-    )
+    words = ["psql", url, "-XAt", "-v", "ON_ERROR_STOP=1", *(f"--command={command}" for command in commands)]
+    done = subprocess.run(words, env=environment, capture_output=True, text=True, timeout=TALK_S, check=False)
     assert 0 == done.returncode, done.stderr
-    assert [line.split("|")[:width] for line in lines] == [line.split("|")[:width] for line in done.stdout.splitlines()]
+    return done.stdout.splitlines()
+
+
+def test_psql_with_a_table_and_a_view(url, machines):
+    assert ["CREATE VIEW", "lab|report|view|root"] == psql(url, f"CREATE VIEW lab.report AS {REPORT}", r"\dv lab.*")
+    assert ["bonn|1250", "ulm|1750"] == psql(url, "SELECT * FROM lab.report")
+    assert ["site|text|||", "rated|bigint|||"] == psql(url, r"\d lab.machines")
+    assert ["site|text", "total|numeric"] == [line.partition("|||")[0] for line in psql(url, r"\d+ lab.report")]
+    assert "JOIN machines" in "".join(psql(url, r"\sv lab.report"))
+    assert ["DROP VIEW", "DROP TABLE"] == psql(url, "DROP VIEW lab.report", "DROP TABLE lab.machines")
+
+
+def test_a_session_reaches_the_real_port_through_its_node(cluster):
+    with Session([(LOOPBACK, cluster.nodes[0].client_port)], dialect="standard") as session:
+        assert [(PRESS_ROWS,)] == list(session.query("SELECT count(*) FROM press"))
 
 
 def test_psycopg(url):
@@ -117,8 +152,25 @@ def test_sqlalchemy_with_pandas(url):
         engine.dispose()
 
 
+def test_sqlalchemy_with_a_table_and_a_view(url, machines):
+    engine = sqlalchemy.create_engine(url.replace("postgresql:", "postgresql+psycopg:"))
+    try:
+        with engine.begin() as connection:
+            connection.execute(sqlalchemy.text(f"CREATE VIEW lab.report AS {REPORT}"))
+        inspector = sqlalchemy.inspect(engine)
+        assert (True, ["report"]) == ("machines" in inspector.get_table_names("lab"), inspector.get_view_names("lab"))
+        assert "JOIN machines" in inspector.get_view_definition("report", "lab")
+        assert [1250, 1750] == pd.read_sql_table("report", engine, schema="lab")["total"].tolist()
+        table = sqlalchemy.Table("machines", sqlalchemy.MetaData(), autoload_with=engine, schema="lab")
+        assert [7] == pd.read_sql(sqlalchemy.select(table).where(table.c.site == "ulm"), engine)["rated"].tolist()
+        table.drop(engine)
+        assert not sqlalchemy.inspect(engine).has_table("machines", "lab")
+    finally:
+        engine.dispose()
+
+
 @pytest.mark.long
-def test_jdbc_with_its_metadata(pg_port):
+def test_jdbc_with_its_metadata(pg_port, machines):
     talk([*java("postgresql", "42.7.15", "Postgres", group="org.postgresql").install(), str(pg_port)])
 
 

@@ -1,6 +1,4 @@
-"""What the command `sql` must know about standard SQL: where a statement ends, and which one deletes data."""
-
-from itertools import islice
+"""What the command `sql` must know about standard SQL: its examples, and where a statement ends."""
 
 from iotdb_cluster.apps.standard_sql.errors import PgError
 from iotdb_cluster.apps.standard_sql.protocol.tokens import Kind, tokens_of
@@ -47,12 +45,3 @@ def is_complete(text: str) -> bool:
     except PgError:
         return False
     return not tokens or (tokens[-1].kind, tokens[-1].value) == (Kind.SYMBOL, ";")
-
-
-def question_before(statement: str) -> str | None:
-    """Return what a user must confirm before a statement runs, or None if it deletes no rows."""
-    try:
-        words = [token.value for token in islice(tokens_of(statement), 2)]
-    except PgError:
-        return None
-    return "This deletes the table with all its rows." if words == ["drop", "table"] else None

@@ -4,16 +4,17 @@ import re
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pyarrow as pa
 from rich.console import Console
 
+from iotdb_cluster.apps.standard_sql.protocol.effects import question_before
 from iotdb_cluster.cli.shell import standard
 from iotdb_cluster.cli.shell.table import show_table
 from iotdb_cluster.client.interactive.advice import message_with_hints, notes_for
 from iotdb_cluster.client.interactive.confirmations import confirmation_for
+from iotdb_cluster.client.interactive.interrupts import cancelled_when_interrupted
 from iotdb_cluster.client.interactive.schema_lookup import parsed
 from iotdb_cluster.client.interactive.script import COMMAND, first_of, is_complete
 from iotdb_cluster.client.internal_session import InternalSession
@@ -122,16 +123,16 @@ class Statements:
         return is_complete(text, RULES[self._session.dialect])
 
     def _standard_statement(self, sql: str) -> None:
-        question = standard.question_before(sql)
+        question = question_before(sql)
         if self._confirm and question and not self._confirm(question):
             raise CommandRefused("cancelled: nothing was changed")
-        with self._cancelled_when_interrupted():
+        with cancelled_when_interrupted(self._session):
             self._execute(sql)
         if self._session.warning:
             print(self._session.warning, file=sys.stderr)
 
     def _statement(self, sql: str) -> None:
-        with self._cancelled_when_interrupted():
+        with cancelled_when_interrupted(self._session):
             confirmation = confirmation_for(self._session, sql) if self._confirm else None
             if self._confirm and confirmation and confirmation.series and not self._confirm(confirmation.message):
                 raise CommandRefused("cancelled: nothing was changed")
@@ -151,20 +152,10 @@ class Statements:
             self._tell("done", begun)
             return None
         self._last_query = sql
-        with result, self._cancelled_when_interrupted():
+        with result, cancelled_when_interrupted(self._session):
             rows = self._show(result)
         self._tell(f"{rows:,} {plural(rows, 'row')}", begun)
         return rows
-
-    @contextmanager
-    def _cancelled_when_interrupted(self) -> Iterator[None]:
-        """Let Ctrl-C cancel the query on the node. The connection is closed, because the response may still arrive."""
-        try:
-            yield
-        except KeyboardInterrupt:
-            self._session.cancel()
-            self._session.drop()
-            raise
 
     def _show(self, result: Result) -> int:
         result.has_texts = self._shape != "parquet"
@@ -252,9 +243,9 @@ class Statements:
         statement = None if self._is_standard else parsed(sql, RULES[self._session.dialect], self._session)
         if isinstance(statement, Query) and statement.into:
             raise CommandRefused("\\plot: a SELECT INTO would write its points; plot a query of its target instead")
-        with self._cancelled_when_interrupted():
+        with cancelled_when_interrupted(self._session):
             result = self._session.query(sql)
-        with result, self._cancelled_when_interrupted():
+        with result, cancelled_when_interrupted(self._session):
             curves = curves_of(result)
         self._last_query = sql
         if self._session.warning:

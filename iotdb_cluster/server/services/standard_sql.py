@@ -158,13 +158,14 @@ class StandardSqlService:
             )
         address = host_to_reach(settings.pg_bind_address), self.port
         client = ArrowClient(address, lambda: connections.has_ended or session.is_abandoned())
-        options = {"database": ALL_DATABASES, **forwarded_for(session.login.address, self._key)}
+        zone = posix_name(setup.time_zone)
+        options = {"database": ALL_DATABASES, "timezone": zone, **forwarded_for(session.login.address, self._key)}
         try:
             # The port may listen on loopback, which the certificate does not name.
             client.log_in(
                 session.user, session.password, options, self._tls and replace(self._tls, host=settings.local_ip)
             )
-            for statement in (*setup.settings, f"SET TIME ZONE '{posix_name(setup.time_zone)}'"):
+            for statement in (*setup.settings, f"SET TIME ZONE '{zone}'"):
                 list(client.parts(statement))
         except BaseException:
             client.close()

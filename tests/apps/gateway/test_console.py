@@ -9,6 +9,7 @@ from pathlib import Path
 from time import time_ns
 from urllib.parse import urlencode
 
+import pyarrow as pa
 import pytest
 from playwright.sync_api import Locator, Page, Route, expect
 
@@ -802,6 +803,20 @@ def test_standard_sql_has_its_tables_beside_the_editor_and_a_chart(
         with page.expect_download() as download:
             page.get_by_role("button", name="Download CSV").click()
         assert "500" == download.value.path().read_text().splitlines()[1]
+
+        internal(session).relations.store_table("root.works", "machines", pa.table({"hall": ["north"]}))
+        run(page, "CREATE VIEW halls AS SELECT hall FROM machines")
+        expect(page.get_by_role("status")).to_contain_text("Done in")
+        page.get_by_label("Find a table or column").fill("works.halls")
+        page.get_by_role("treeitem", name="halls").click()
+        run(page, "")
+        page.get_by_role("treeitem", name="hall text").click()
+        page.get_by_role("button", name="Run").click()
+        expect(page.locator(".answer td")).to_have_text(["north"])
+        run(page, "DROP TABLE machines")
+        page.get_by_role("button", name="Run it").click()
+        expect(page.get_by_role("status")).to_contain_text("Done in")
+        assert ["halls"] == [each.name for each in internal(session).relations.list("root.works")]
 
 
 # -- administration

@@ -179,6 +179,13 @@ def test_the_parser_tells_what_only_reads_and_what_has_a_password(http, text, on
     )
 
 
+def test_standard_sql_that_changes_something_never_runs_from_a_link(http):
+    text = "SELECT 'drop table'; CREATE VIEW v AS SELECT 1; /* /* */ SELECT */ Drop Table t"
+    statements = http.post("/api/sql/split", text, dialect="standard").json["statements"]
+    traits = [(each["only_reads"], bool(each["confirm"])) for each in statements]
+    assert [(True, False), (False, False), (False, True)] == traits
+
+
 def test_a_download_of_a_missing_series_fails_even_if_the_request_would_skip_it(http, session, database):
     session.insert_row(f"root.{database}.d", 1, ["s"], [1.5])
     response = http.post("/api/sql/download", f"SELECT s, gone FROM root.{database}.d", skip_missing="true")

@@ -18,6 +18,7 @@ from iotdb_cluster.apps.gateway.console.downloads import download_of
 from iotdb_cluster.apps.gateway.requests import Call, HttpRefused, StreamedResponse
 from iotdb_cluster.apps.gateway.result_formats import CSV, JSON_MAX_BYTES, LongJsonResponse, shown_bytes
 from iotdb_cluster.apps.standard_sql.errors import PgError
+from iotdb_cluster.apps.standard_sql.protocol.effects import may_change_cluster, question_before
 from iotdb_cluster.apps.standard_sql.protocol.tokens import split_statements
 from iotdb_cluster.client.base_session import FETCH_ROWS, first_words
 from iotdb_cluster.client.connections.statuses import is_transient
@@ -27,10 +28,9 @@ from iotdb_cluster.client.interactive.script import Traits, may_have_password, s
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.client_kinds import ClientKind
-from iotdb_cluster.types.dialect import SqlDialect
+from iotdb_cluster.types.dialect import STANDARD, SqlDialect
 
 ROW_LIMIT = 1_000
-STANDARD = "standard"
 SCRIPT_MAX_BYTES = 1024 * 1024
 STATEMENTS_MAX_COUNT = 1_000
 NUMBER_BYTES = 16
@@ -73,7 +73,8 @@ def split(call: Call) -> Response:
     """Handle POST `/api/sql/split?dialect=`, which splits and describes the script in the body without running it.
 
     The response lists the `statements`, each with its `sql` and its `Traits`, without the comments between them.
-    `has_password` is true if the script may contain a password, so that the console must not store it.
+    `has_password` is true if the script may contain a password, so that the console must not store it. In standard
+    SQL, a statement also has the question `confirm`, which is null unless the user must agree before it runs.
     """
     dialect = call.parameter("dialect", SqlDialect.CURRENT)
     with call.session():
@@ -84,14 +85,15 @@ def split(call: Call) -> Response:
     if len(statements) > STATEMENTS_MAX_COUNT:
         raise _too_long(f"{STATEMENTS_MAX_COUNT:,} statements")
     described = [{"sql": sql, **asdict(_traits_of(sql, dialect, call.account.user))} for sql in statements]
+    if dialect == STANDARD:
+        described = [{**each, "confirm": question_before(each["sql"])} for each in described]
     has_password = may_have_password(text, SqlDialect.CURRENT if dialect == STANDARD else SqlDialect(dialect))
     return JSONResponse({"statements": described, "has_password": has_password})
 
 
 def _traits_of(sql: str, dialect: str, user: str) -> Traits:
     if dialect == STANDARD:
-        # The PostgreSQL port refuses all writes.
-        return Traits(only_reads=True, changes_session=first_words(sql)[0] == "SET")
+        return Traits(only_reads=not may_change_cluster(sql), changes_session=first_words(sql)[0] == "SET")
     return traits_of(sql, SqlDialect(dialect), user)
 
 

@@ -19,10 +19,12 @@ const iotdb = {
 const parametersOf = (database) => (database ? { database } : undefined);
 
 const standard = {
-  async run({ sql, database }, { limit, signal }) {
+  async run({ sql, database, confirm }, { limit, confirmed, signal }) {
+    if (confirm && !confirmed) return { confirm };
     const result = await request("POST", "/api/standard_sql", { body: { sql, row_limit: limit }, parameters: parametersOf(database), signal });
     const types = result.types.map((type) => SHOWN_TYPES.find(([names]) => names.test(type))?.[1] ?? "TEXT");
     const hints = (result.warnings ?? []).map((warning) => `warning: ${warning}`);
+    if (!result.names.length) return { hints };
     return { ...result, types, typeNames: result.types, hints };
   },
   download: ({ sql, database }, name) => saveResponse("/api/standard_sql/download", { body: { sql }, parameters: parametersOf(database) }, name),

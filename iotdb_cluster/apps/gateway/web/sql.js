@@ -150,17 +150,17 @@ function buildPage(place, page) {
   }
 
   // `query` replaces an editor without a text of the user. Else `source` is inserted after FROM, and `name` elsewhere.
-  function insert({ query, source, name }) {
+  function insert({ query, source, name, hasTime = true }) {
     if (hasOwnText()) return editor.insert(/\b(from|join)\s+$/i.test(editor.before) ? source : name);
-    editor.text = `${query}\nORDER BY time DESC LIMIT 100`;
+    editor.text = `${query}\n${hasTime ? "ORDER BY time DESC " : ""}LIMIT 100`;
     editor.focus();
   }
 
   function insertSeries(names) { insert({ query: selectOf([names]), source: sqlPath(names.slice(0, -1)), name: quoted(names.at(-1)) }); }
 
-  function insertColumn(table, column) {
-    const columns = ["*", "time"].includes(column) ? column : `time, ${column}`;
-    insert({ query: `SELECT ${columns}\nFROM ${table}`, source: table, name: column });
+  function insertColumn(table, column, hasTime) {
+    const columns = !hasTime || ["*", "time"].includes(column) ? column : `time, ${column}`;
+    insert({ query: `SELECT ${columns}\nFROM ${table}`, source: table, name: column, hasTime });
   }
 
   function drawHistory() {
@@ -238,7 +238,7 @@ function buildPage(place, page) {
     }
     const left = statements.length - done - 1;
     if (left > 0) list.append(note(`${counted(left, "later statement has", "later statements have")} not run.`));
-    if (!statements.slice(0, done + 1).every(onlyReads)) tree.reload();
+    if (!statements.slice(0, done + 1).every(onlyReads)) (isStandard(script) ? tables : tree).reload();
     return done === statements.length;
   }
 

@@ -73,7 +73,8 @@ export class Tables {
     const head = h("button", { class: "node", role: "treeitem", "aria-level": "1", "aria-expanded": String(isExpanded), "data-key": key, onclick: toggle },
       icon("right"), h("span", { class: "name" }, table.name));
     if (!isExpanded) return [head];
-    const row = (column, name, type) => h("button", { class: "series", role: "treeitem", "aria-level": "2", "data-key": `${key}.${column}`, style: { "--level": 1 }, onclick: () => this.onChoose(key, column) },
+    const hasTime = table.columns.some(({ name }) => name === "time");
+    const row = (column, name, type) => h("button", { class: "series", role: "treeitem", "aria-level": "2", "data-key": `${key}.${column}`, style: { "--level": 1 }, onclick: () => this.onChoose(key, column, hasTime) },
       h("i", { class: "dot" }), h("span", { class: "name" }, name), h("span", { class: "value" }, type));
     return [head, row("*", "*", "all columns"), ...table.columns.map(({ name, type }) => row(identifier(name), name, SHORT_TYPES[type] ?? type))];
   }

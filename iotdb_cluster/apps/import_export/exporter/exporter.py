@@ -40,6 +40,7 @@ from iotdb_cluster.apps.import_export.exporter.target_file import TargetFile
 from iotdb_cluster.apps.import_export.guard import guarded_tables
 from iotdb_cluster.apps.import_export.importer.layout import IOTDB, PLAIN, TOOL
 from iotdb_cluster.apps.import_export.tool_form import write_tool_csv
+from iotdb_cluster.client.interactive.interrupts import cancelled_when_interrupted
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.result import TIME
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
@@ -230,7 +231,9 @@ def _export_standard(
     guard: bool,
 ) -> Exported:
     """Write the result of a query in standard SQL while it arrives."""
-    with session.query(query) as result, file.writing() as out:
+    with cancelled_when_interrupted(session):
+        result = session.query(query)
+    with result, cancelled_when_interrupted(session), file.writing() as out:
         result.has_texts = kind != PARQUET
         result.on_rows = on_progress
         _check_headings(result.schema, kind)

@@ -38,6 +38,9 @@ class Catalog:
         _adapt_type_lookup(tree)
         return rewritten(tree, self._rewritten_node)
 
+    def has_table(self, schema: str | None, name: str) -> bool:
+        return _relation_named(schema, name) is not None
+
     def table(self, schema: str | None, name: str) -> pa.Table | None:
         relation = _relation_named(schema, name)
         return None if relation is None else relation.table(self._context)

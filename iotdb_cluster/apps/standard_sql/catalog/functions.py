@@ -18,7 +18,7 @@ Function = Callable[[Context, Sequence[exp.Expr]], exp.Expr]
 _NULL = "CAST(NULL AS TEXT)"
 _DESCRIPTIONS = ("obj_description", "col_description", "shobj_description")
 _DEFINITIONS = (
-    *("expr", "indexdef", "constraintdef", "serial_sequence", "viewdef", "partkeydef", "triggerdef"),
+    *("expr", "indexdef", "constraintdef", "serial_sequence", "partkeydef", "triggerdef"),
     *("function_result", "function_arguments"),
 )
 _SIZES = ("pg_total_relation_size", "pg_table_size", "pg_relation_size", "pg_indexes_size", "pg_database_size")
@@ -33,6 +33,7 @@ _TEMPLATES = {
     "array_lower": "CASE WHEN len(_0) > 0 AND _1 = 1 THEN 1 END",
     "array_upper": "CASE WHEN len(_0) > 0 AND _1 = 1 THEN CAST(len(_0) AS INTEGER) END",
     "to_regclass": f"(SELECT pg_shortest FROM {RELATION_NAMES} WHERE pg_name = _0)",
+    "pg_get_viewdef": f"(SELECT pg_query FROM {RELATION_NAMES} WHERE pg_name = CAST(_0 AS TEXT))",
     "current_version": f"'PostgreSQL {SERVER_MAJOR}.0 (iotdb-cluster {VERSION})'",
     "pg_encoding_to_char": "'UTF8'",
     "pg_client_encoding": "'UTF8'",
@@ -120,7 +121,7 @@ def _table_is_visible(context: Context, arguments: Sequence[exp.Expr]) -> exp.Ex
 def _has_privilege(context: Context, arguments: Sequence[exp.Expr]) -> exp.Expr:
     """Translate the `has_..._privilege` functions, which are true for SELECT, USAGE and CONNECT.
 
-    The catalog lists only what the user may read, and nobody may write.
+    The catalog lists only what the user may read, and nobody may change rows.
     """
     return filled("regexp_matches(lower(_0), 'select|usage|connect')", arguments[-1])
 

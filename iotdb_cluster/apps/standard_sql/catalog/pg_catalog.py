@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pyarrow as pa
 
 from iotdb_cluster.apps.standard_sql.catalog.activity import PG_STAT_ACTIVITY
-from iotdb_cluster.apps.standard_sql.catalog.context import Context
+from iotdb_cluster.apps.standard_sql.catalog.context import Context, is_never_null
 from iotdb_cluster.apps.standard_sql.catalog.names import (
     INFORMATION_SCHEMA,
     KEYWORDS,
@@ -16,14 +16,15 @@ from iotdb_cluster.apps.standard_sql.catalog.names import (
     quoted_name,
 )
 from iotdb_cluster.apps.standard_sql.catalog.relation import INTEGER, INTEGERS, TEXT, TEXTS, Relation, Row, one_row
+from iotdb_cluster.apps.standard_sql.engine.stored_tables import View
 from iotdb_cluster.protocol.postgres.pg_types import TYPES, PgType, pg_type_of
 
 RELATION_NAMES = "pg_relation_names"
 """The name of our own lookup table for casts to `regclass`.
 
-The table has a row for each way to name a table, with the oid and the shortest name. The subquery that searches this
-table contains an expression from the user's query. So the table's column names begin with `pg_`, which keeps them from
-hiding the columns in that expression."""
+The table has a row for each way to name a table, with the oid, the shortest name and the query of a view. The
+subquery that searches this table contains an expression from the user's query. So the table's column names begin with
+`pg_`, which keeps them from hiding the columns in that expression."""
 KEYWORD_TABLE = "pg_keywords"
 """The name of our own table that stands in for the function `pg_get_keywords`."""
 FUNCTION_COLUMNS = ("typreceive", "typsend")
@@ -48,19 +49,31 @@ def _classes(context: Context) -> Iterator[Row]:
             "oid": oid_of(table.schema_name, table.name),
             "relname": table.name,
             "relnamespace": oid_of(table.schema_name),
-            "relnatts": len(table.schema),
+            # To count the columns of a view would take as long as to plan its query.
+            **(
+                {"relkind": "v", "relam": 0}
+                if isinstance(table, View)
+                else {"relnatts": len(context.engine.columns_of(table))}
+            ),
         }
 
 
 def _tables(context: Context) -> Iterator[Row]:
     for table in context.tables():
-        yield {"schemaname": table.schema_name, "tablename": table.name, "tableowner": context.user}
+        if not isinstance(table, View):
+            yield {"schemaname": table.schema_name, "tablename": table.name, "tableowner": context.user}
+
+
+def _views(context: Context) -> Iterator[Row]:
+    for view in context.views():
+        names = {"schemaname": view.schema_name, "viewname": view.name, "viewowner": context.user}
+        yield {**names, "definition": view.relation.query}
 
 
 def _attributes(context: Context) -> Iterator[Row]:
     for table in context.tables():
         oid = oid_of(table.schema_name, table.name)
-        for number, field in enumerate(table.schema, start=1):
+        for number, field in enumerate(context.engine.columns_of(table), start=1):
             kind = pg_type_of(field.type)
             yield {
                 "attrelid": oid,
@@ -68,7 +81,7 @@ def _attributes(context: Context) -> Iterator[Row]:
                 "attnum": number,
                 "atttypid": kind.oid,
                 "attlen": kind.size,
-                "attnotnull": number == 1,  # The first column is the time, or the device of a series.
+                "attnotnull": is_never_null(table, number),
             }
 
 
@@ -127,8 +140,9 @@ def _relation_names(context: Context) -> Iterator[Row]:
         oid = oid_of(table.schema_name, table.name)
         qualified = f"{quoted_name(table.schema_name)}.{quoted_name(table.name)}"
         shortest = quoted_name(table.name) if (table.schema_name, table.name) in visible else qualified
+        query = table.relation.query if isinstance(table, View) else None
         for name in {str(oid), qualified, shortest}:
-            yield {"pg_name": name, "pg_oid": oid, "pg_shortest": shortest}
+            yield {"pg_name": name, "pg_oid": oid, "pg_shortest": shortest, "pg_query": query}
 
 
 RELATIONS = {
@@ -176,6 +190,7 @@ RELATIONS = {
         hastriggers=False,
         rowsecurity=False,
     ),
+    "pg_views": Relation(_views, schemaname=TEXT, viewname=TEXT, viewowner=TEXT, definition=TEXT),
     "pg_attribute": Relation(
         _attributes,
         attrelid=INTEGER,
@@ -279,7 +294,7 @@ RELATIONS = {
     ),
     "pg_am": Relation(one_row, oid=_HEAP_OID, amname="heap", amtype="t"),
     "pg_tablespace": Relation(one_row, oid=_DEFAULT_TABLESPACE_OID, spcname="pg_default", spcowner=OWNER_OID),
-    RELATION_NAMES: Relation(_relation_names, pg_name=TEXT, pg_oid=INTEGER, pg_shortest=TEXT),
+    RELATION_NAMES: Relation(_relation_names, pg_name=TEXT, pg_oid=INTEGER, pg_shortest=TEXT, pg_query=TEXT),
     KEYWORD_TABLE: Relation(lambda context: [{"word": word} for word in KEYWORDS], word=TEXT, catcode="R"),
     # The rest describes things that do not exist here. These tables have the columns that tools use in outer joins.
     "pg_attrdef": Relation(oid=INTEGER, adrelid=INTEGER, adnum=INTEGER, adbin=TEXT),
@@ -357,5 +372,4 @@ RELATIONS = {
     "pg_stat_user_tables": Relation(relid=INTEGER, schemaname=TEXT, relname=TEXT, n_live_tup=INTEGER),
     "pg_statistic_ext": Relation(oid=INTEGER, stxrelid=INTEGER, stxname=TEXT),
     "pg_trigger": Relation(oid=INTEGER, tgrelid=INTEGER, tgname=TEXT),
-    "pg_views": Relation(schemaname=TEXT, viewname=TEXT, definition=TEXT),
 }

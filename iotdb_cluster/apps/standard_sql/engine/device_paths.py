@@ -8,6 +8,7 @@ from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.relations import cte_of
 from iotdb_cluster.apps.standard_sql.engine.resolution.outputs import outputs_of, relation_named_by
+from iotdb_cluster.apps.standard_sql.engine.schemas import UserTable
 from iotdb_cluster.apps.standard_sql.engine.series_table import SeriesTable
 from iotdb_cluster.apps.standard_sql.engine.tables import DEVICE, Table
 from iotdb_cluster.apps.standard_sql.engine.templates import find_all, without_parentheses
@@ -17,7 +18,7 @@ from iotdb_cluster.types.paths import ROOT, stored_path
 _AROUND_CONSTANTS = (exp.Paren, exp.Cast, exp.Array, exp.Any, exp.All)
 _COMPARISONS = (exp.EQ, exp.NEQ, exp.NullSafeEQ, exp.NullSafeNEQ, exp.In, exp.Like, exp.ILike)
 
-FindTable = Callable[[exp.Table], Table | SeriesTable | pa.Table]
+FindTable = Callable[[exp.Table], UserTable | pa.Table]
 
 
 def respell_device_paths(tree: exp.Expr, find: FindTable) -> None:
@@ -57,7 +58,7 @@ def _is_path(value: exp.Expr | None, find: FindTable) -> bool:
     return False
 
 
-def _has_paths(table: Table | SeriesTable | pa.Table, name: str) -> bool:
+def _has_paths(table: UserTable | pa.Table, name: str) -> bool:
     if isinstance(table, Table):
         return table.keys.get(name) is table.devices.paths
     return isinstance(table, SeriesTable) and name == DEVICE

@@ -12,28 +12,39 @@ from sqlglot.errors import SqlglotError
 
 from iotdb_cluster.apps.standard_sql.engine.arguments import Arguments
 from iotdb_cluster.apps.standard_sql.engine.binder import QueryBinder
+from iotdb_cluster.apps.standard_sql.engine.definitions import (
+    RelationName,
+    check_column_names,
+    schema_for_new,
+    store,
+    with_view,
+    without,
+)
 from iotdb_cluster.apps.standard_sql.engine.device_paths import respell_device_paths
 from iotdb_cluster.apps.standard_sql.engine.duck import Limits, error_of
 from iotdb_cluster.apps.standard_sql.engine.interruption import Interruption
 from iotdb_cluster.apps.standard_sql.engine.listings import ListingCache
 from iotdb_cluster.apps.standard_sql.engine.names import Written
 from iotdb_cluster.apps.standard_sql.engine.parameters import Parameter, parameter_types, stand_ins
-from iotdb_cluster.apps.standard_sql.engine.parsing import Query, nested_too_deeply
+from iotdb_cluster.apps.standard_sql.engine.parsing import Query, nested_too_deeply, parse
 from iotdb_cluster.apps.standard_sql.engine.plans import Plan
 from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.apps.standard_sql.engine.resolution.resolver import resolve_names
 from iotdb_cluster.apps.standard_sql.engine.resolution.scopes import written_name
 from iotdb_cluster.apps.standard_sql.engine.resolution.using import drop_needless_widening
-from iotdb_cluster.apps.standard_sql.engine.schemas import Schemas, UserTable
+from iotdb_cluster.apps.standard_sql.engine.schemas import Changes, Listed, Schemas, UserTable
 from iotdb_cluster.apps.standard_sql.engine.series_table import SeriesTable
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
+from iotdb_cluster.apps.standard_sql.engine.stored_tables import StoredTable, View
 from iotdb_cluster.apps.standard_sql.engine.tables import Table
-from iotdb_cluster.apps.standard_sql.engine.templates import nodes_in
+from iotdb_cluster.apps.standard_sql.engine.templates import identifier, nodes_in
+from iotdb_cluster.apps.standard_sql.engine.views import ViewExpansion, ViewFailed, blaming, text_to_store
 from iotdb_cluster.apps.standard_sql.engine.workspaces import Workspaces
 from iotdb_cluster.apps.standard_sql.engine.zones import zone_named
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState, pg_error_of
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import ClusterError
+from iotdb_cluster.types.relations import RelationKind
 
 _EXPLAIN_SCHEMA = pa.schema([("QUERY PLAN", pa.string())])
 
@@ -43,6 +54,9 @@ class Extension(Protocol):
 
     def rewrite(self, tree: exp.Expr) -> exp.Expr:
         """Change a query before it is translated, or return another one. Its parameters are constants already."""
+
+    def has_table(self, schema: str | None, name: str) -> bool:
+        """Tell whether a name is that of one of the extension's tables."""
 
     def table(self, schema: str | None, name: str) -> pa.Table | None:
         """Return the rows of one of the extension's tables, or None to let the engine search the user's tables."""
@@ -143,8 +157,14 @@ class Engine:
         self._reader = NodeReader(session, self._interruption)
         listings = listings or ListingCache()
         self._list_tables = partial(listings.tables, user)
-        self._schemas = Schemas(self._reader, self._list_tables, partial(listings.cached_tables, user))
-        self._resolved: dict[tuple[Written | None, Written], UserTable | pa.Table] = {}
+        self._schemas = Schemas(
+            self._reader,
+            self._list_tables,
+            partial(listings.cached_tables, user),
+            partial(listings.stored_rows, self._reader),
+        )
+        self._resolved: dict[tuple[Written | None, Written], Listed | pa.Table] = {}
+        self._is_describing_view = False
         self._user = user
         self._workspaces = workspaces or Workspaces(limits or Limits(), idle_max_count=0)
         self._workspace = self._workspaces.take(user)
@@ -173,13 +193,71 @@ class Engine:
         with self._call():
             return list(self._schemas.databases())
 
-    def tables(self, schema: str) -> Mapping[str, UserTable]:
+    def tables(self, schema: str) -> Mapping[str, Listed]:
         with self._call():
             return self._schemas.tables(schema)
 
-    def find_table(self, schema: str | None, name: str) -> UserTable:
+    def find_table(self, schema: str | None, name: str) -> Listed:
         """Find a table in a schema, or in the search path if `schema` is None. The names are treated as quoted."""
         return self._find_table(Written(schema, is_quoted=True) if schema else None, Written(name, is_quoted=True))
+
+    def columns_of(self, table: Listed) -> pa.Schema:
+        """Return the columns of a table or view for the catalog. A view that does not work has none."""
+        if not isinstance(table, View):
+            return table.listed_schema if isinstance(table, StoredTable) else table.schema
+        if self._is_describing_view:  # The view reads the catalog, of which it now needs no rows.
+            return pa.schema([])
+        with self._call():
+            resolved, self._resolved = self._resolved, {}
+            self._is_describing_view = True
+            try:
+                return self._check_view(table)
+            except ViewFailed:
+                return pa.schema([])
+            finally:
+                self._resolved = resolved
+                self._is_describing_view = False
+
+    @property
+    def changes(self) -> Changes:
+        """The new and the dropped tables and views of the open transaction. It is never changed in place."""
+        return self._schemas.changes
+
+    @changes.setter
+    def changes(self, changes: Changes) -> None:
+        self._schemas.changes = changes
+        self._schemas.expire()
+        self._resolved.clear()
+
+    def create_view(self, name: RelationName, columns: Sequence[str], query: str, *, replaces: bool) -> None:
+        """Add a view to `changes`, after checking that its query works. `columns` may name its first columns."""
+        before = self.changes
+        with self._call():
+            schema = schema_for_new(name, self._schemas, self.search_path, has_order=self.has_chosen_path)
+            text = text_to_store(query, columns, schema, self._find_named, self._is_in_catalog)
+            check_column_names(self.describe(parse(query)).schema.names, columns)
+            self.changes, relation = with_view(self._schemas, schema, name.name, text, replaces=replaces)
+            try:
+                tables = self._schemas.tables(schema).values()
+                (view,) = [each for each in tables if isinstance(each, View) and each.relation is relation]
+                self._check_view(view)
+            except BaseException:
+                self.changes = before
+                raise
+
+    def drop(self, name: RelationName, kind: RelationKind) -> bool:
+        """Add the removal of a table without time, or of a view, to `changes`. Returns False if there is none."""
+        with self._call():
+            found = self._schemas.candidates(*name, self.search_path, has_order=self.has_chosen_path)
+            if found:
+                self.changes = without(self.changes, found, name, kind)
+            return bool(found)
+
+    def commit(self) -> None:
+        """Store `changes` in the cluster. They are forgotten even if that fails."""
+        changes, self.changes = self.changes, {}
+        with self._call():
+            store(changes, self._reader)
 
     def describe(self, query: Query, declared: Sequence[pa.DataType | None] = ()) -> Description:
         """Return the types of a query's parameters and the columns of its result, without reading any data."""
@@ -240,12 +318,15 @@ class Engine:
     def _new_statement(self) -> Statement:
         return Statement(self._duck, self._time_zone, self._workspace.shapes, self._reader, self._list_tables)
 
-    def _prepared(self, statement: Statement, query: Query, arguments: Arguments) -> _Prepared:
+    def _prepared(
+        self, statement: Statement, query: Query, arguments: Arguments, *, checks_views: bool = True
+    ) -> _Prepared:
         """Return a copy of the query in which names are resolved, and constants replace the arguments and the session
-        functions."""
+        functions. Views are written out."""
         tree = query.tree.copy()
         arguments.fill_literals(tree)
         arguments.fill_parameters(tree)
+        views = self._expand_views(tree)
         is_extended = False
         if self.extension is not None:
             nodes = nodes_in(tree)
@@ -253,21 +334,45 @@ class Engine:
             is_extended = list(map(id, nodes)) != list(map(id, nodes_in(tree)))
         arguments.fill_now(tree)
         is_resolved = resolve_names(tree, self._resolve_known)
+        if not is_resolved:
+            # A column of a view may be gone. DuckDB would look for it in the query around the view.
+            for view in dict.fromkeys(views) if checks_views else ():
+                self._check_view(view)
         if is_resolved:
             respell_device_paths(tree, self._resolve)
         drop_needless_widening(tree, partial(statement.types_in, schemas=self._columns_of))
         return _Prepared(tree, is_resolved, is_extended)
+
+    def _expand_views(self, tree: exp.Expr) -> list[View]:
+        expansion = ViewExpansion(self._find_listed, self._is_in_catalog)
+        expansion.expand(tree)
+        return expansion.views
+
+    def _check_view(self, view: View) -> pa.Schema:
+        """Return the columns of a view. Raises `ViewFailed` if its query does not work by itself."""
+        source = exp.Table(this=identifier(view.name), db=identifier(view.schema_name))
+        query = Query(exp.Select(expressions=[exp.Star()], from_=exp.From(this=source)), 0)
+        with closing(self._new_statement()) as statement, blaming(view):
+            try:
+                tree = self._prepared(statement, query, Arguments((), ()), checks_views=False).tree
+                return self._new_binder(statement).bind_plain(tree)
+            except (duckdb.ProgrammingError, duckdb.DataError, duckdb.NotSupportedError) as error:
+                raise error_of(error, self._column_names()) from None
+            except SqlglotError as error:
+                raise PgError(SqlState.FEATURE_NOT_SUPPORTED, str(error)) from None
+            except RecursionError:
+                raise nested_too_deeply() from None
 
     def _new_binder(self, statement: Statement) -> QueryBinder:
         return QueryBinder(statement, self._source_of, self._new_statement, self._interruption)
 
     def _source_of(self, node: exp.Table) -> Table | pa.Table:
         found = self._resolve(node)
-        return found.rows if isinstance(found, SeriesTable) else found
+        return found.rows if isinstance(found, SeriesTable | StoredTable) else found
 
     def _context_of(self, query: Query, parameters: Sequence[Parameter]) -> Hashable:
         """Return the key under which the plans of a query are kept, or None if it has none."""
-        if query.form is None or query.is_explain or not self.pushdown:
+        if query.form is None or query.is_explain or not self.pushdown or self.changes:
             return None
         types = [(each.known_type, each.is_untyped) for each in parameters]
         return query.form, self._time_zone, tuple(self.search_path), self.has_chosen_path, *types
@@ -291,7 +396,7 @@ class Engine:
             arguments.give_types(types)
         tree, is_resolved, is_extended = self._prepared(statement, query, arguments)
         binder = self._new_binder(statement)
-        are_of_nodes = [isinstance(found, Table) for found in self._resolved.values()]
+        are_of_nodes = [isinstance(found, Table) for found in self._resolved.values() if not isinstance(found, View)]
         if not (self.pushdown and is_resolved and any(are_of_nodes)):
             return binder.bind_plain(tree)
         try:
@@ -308,13 +413,42 @@ class Engine:
         return schema
 
     def _resolve(self, node: exp.Table) -> UserTable | pa.Table:
+        """Look up a table in a tree whose views are written out."""
+        found = self._look_up(node)
+        if isinstance(found, View):  # Only a column can still name one, as in `works.report.power`.
+            raise PgError(SqlState.UNDEFINED_TABLE, f'"{found.full_name}" is a view, which cannot stand here')
+        return found
+
+    def _is_in_catalog(self, node: exp.Table) -> bool:
+        return self.extension is not None and self.extension.has_table(node.db or None, node.name)
+
+    def _find_named(self, node: exp.Table) -> Listed:
+        return self._find_table(written_name(node.args["db"]) if node.db else None, written_name(node.this))
+
+    def _find_listed(self, node: exp.Table) -> Listed | None:
+        """Look up one of the user's tables or views, and return None if it does not exist."""
+        try:
+            found = None if self._is_in_catalog(node) else self._look_up(node)
+        except PgError as error:
+            if error.state is not SqlState.UNDEFINED_TABLE:
+                raise
+            return None
+        return found if isinstance(found, Listed) else None
+
+    def _column_names(self) -> Iterator[str]:
+        """Yield the columns of the tables that the statement has looked up, for the advice in a message."""
+        for table in list(self._resolved.values()):
+            if not isinstance(table, View):
+                yield from (table.listed_schema if isinstance(table, StoredTable) else table.schema).names
+
+    def _look_up(self, node: exp.Table) -> Listed | pa.Table:
         key = written_name(node.args["db"]) if node.db else None, written_name(node.this)
         if key not in self._resolved:
             rows = None if self.extension is None else self.extension.table(node.db or None, node.name)
             self._resolved[key] = self._find_table(*key) if rows is None else rows
         return self._resolved[key]
 
-    def _find_table(self, schema: Written | None, name: Written) -> UserTable:
+    def _find_table(self, schema: Written | None, name: Written) -> Listed:
         with self._call():
             return self._schemas.find(schema, name, self.search_path, has_order=self.has_chosen_path)
 
@@ -324,6 +458,7 @@ class Engine:
         types_in = partial(statement.types_in, schemas=self._columns_of)
         tree = query.tree.copy()
         Arguments(query.literals, ()).fill_literals(tree)
+        self._expand_views(tree)
         resolve_names(tree, self._resolve_known)
         return parameter_types(tree, query.parameter_count, declared, types_in)
 
@@ -364,8 +499,7 @@ class Engine:
                 raise pg_error_of(cause) from None
             if isinstance(cause, PgError):
                 raise cause from None
-            columns = (name for table in self._resolved.values() for name in table.schema.names)
-            failure = error_of(cause or error, columns)
+            failure = error_of(cause or error, self._column_names())
             if failure.state is SqlState.OUT_OF_MEMORY:
                 failure = self._duck.out_of_memory()
             raise failure from cause or error

@@ -97,6 +97,11 @@ def parse(text: str, most_bytes: float = inf) -> Query:
     return _parsed_text(text) if query is None else replace(query, literals=literals)
 
 
+def tree_as_written(text: str) -> exp.Expr:
+    """Parse a query into a new tree that has its literals, and whose names know their positions in the text."""
+    return (_parse(text) if len(text) > _CACHED_CHARACTERS else _parsed_text(text)).tree.copy()
+
+
 @lru_cache(256)
 def _parsed_form(form: str, placeholder_count: int) -> Query | None:
     """Parse a text with placeholders. Returns None if the query must be parsed with its literals."""

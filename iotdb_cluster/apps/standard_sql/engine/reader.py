@@ -1,7 +1,7 @@
 """All requests of the engine to the nodes. They use the user's own login, so the nodes enforce the grants."""
 
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 import pyarrow as pa
@@ -14,6 +14,7 @@ from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.paths import stored_path
 from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.relations import Relation
 
 
 class NodeReader:
@@ -63,6 +64,24 @@ class NodeReader:
         """Return the result of SHOW TIMESERIES for a whole database."""
         with self._request():
             return self._session.query(f"SHOW TIMESERIES {current_path_text(database)}.**").to_arrow()
+
+    def relations(self, database: str) -> Sequence[Relation]:
+        """Return the tables without time and the views of a database that the user may read."""
+        with self._request():
+            return self._session.relations.list(database)
+
+    def stored_rows(self, table: Relation) -> tuple[Relation, pa.Table]:
+        """Return the newest version of a table without time, and its rows."""
+        with self._request():
+            return self._session.relations.read_table(table.database, table.name)
+
+    def store_view(self, view: Relation, *, replaces: bool) -> None:
+        with self._request():
+            self._session.relations.store_view(view.database, view.name, view.query, replace=replaces)
+
+    def drop(self, relation: Relation) -> None:
+        with self._request():
+            self._session.relations.drop(relation.database, relation.name, relation.kind)
 
     def rows(self, request: DeviceScan) -> Iterator[DeviceBlock]:
         if not request.devices or request.first > request.last:

@@ -4,18 +4,36 @@ from collections.abc import Callable, Mapping, Sequence
 from hashlib import blake2b
 from typing import NamedTuple
 
+import pyarrow as pa
+
 from iotdb_cluster.apps.standard_sql.engine.names import Named, Names, Written, ambiguous
 from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.apps.standard_sql.engine.series_table import SeriesTable
+from iotdb_cluster.apps.standard_sql.engine.stored_tables import StoredTable, View
 from iotdb_cluster.apps.standard_sql.engine.tables import ALL_DEVICES, ALL_SERIES, Table, Tables
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.types.paths import name_of, nodes_of
+from iotdb_cluster.types.relations import Relation, RelationKind
 
-UserTable = Table | SeriesTable
+UserTable = Table | SeriesTable | StoredTable
 """A table in the schema of a database, as opposed to one of the catalog."""
+
+Listed = UserTable | View
+"""Anything that the schema of a database has."""
 
 ListTables = Callable[[str, str, NodeReader], Tables]
 """A function that returns the tables of a schema, given the schema's name, its database path and a reader."""
+
+
+class Change(NamedTuple):
+    """What a transaction does to one name: the table or view that is stored under it, and the one that will be."""
+
+    before: Relation | None
+    after: Relation | None
+
+
+Changes = Mapping[tuple[str, str], Change]
+"""The changes of a transaction, by the path of the database and the name."""
 
 
 class _Databases(NamedTuple):
@@ -44,14 +62,23 @@ class NameSources(NamedTuple):
 
 
 class Schemas:
-    def __init__(self, reader: NodeReader, list_tables: ListTables, cached_tables: CachedTables) -> None:
+    def __init__(
+        self,
+        reader: NodeReader,
+        list_tables: ListTables,
+        cached_tables: CachedTables,
+        read_rows: Callable[[Relation], pa.Table],
+    ) -> None:
+        self.changes: Changes = {}
+        """The changes that are not stored yet, but count as if they were. Call `expire` after replacing them."""
+        self._read_rows = read_rows
         self._cached_tables = cached_tables
         self._depends_on_databases = False
         self._reader = reader
         self._list_tables = list_tables
         self._databases: _Databases | None = None
         self._tables: dict[str, Tables] = {}
-        self._by_name: dict[str, Mapping[str, UserTable]] = {}
+        self._by_name: dict[str, Mapping[str, Listed]] = {}
 
     def expire(self) -> None:
         """Forget the cached schemas and tables. Between two such calls, a statement always sees the same tables."""
@@ -64,34 +91,49 @@ class Schemas:
         """Return the database path of each schema."""
         return self._known().paths
 
-    def tables(self, schema: str) -> Mapping[str, UserTable]:
-        """Return the tables of a schema, given by the exact name that the catalog shows for it. An unknown schema has
-        no tables."""
+    def tables(self, schema: str) -> Mapping[str, Listed]:
+        """Return the tables and views of a schema, given by the exact name that the catalog shows for it. An unknown
+        schema has none."""
         if schema not in self._by_name and schema in self.databases():
-            of_points = self._tables_of(schema).by_name
-            self._by_name[schema] = {**of_points, ALL_SERIES: SeriesTable(of_points[ALL_DEVICES], self._reader)}
+            _, of_points, relations = self._tables_of(schema)
+            if self.changes:
+                relations = self._with_changes(relations, self.databases()[schema])
+            self._by_name[schema] = {
+                **of_points,
+                ALL_SERIES: SeriesTable(of_points[ALL_DEVICES], self._reader),
+                **{name: self._stored(schema, name, relation) for name, relation in relations.items()},
+            }
         return self._by_name.get(schema, {})
 
-    def find(self, schema: Written | None, name: Written, search_path: Sequence[str], *, has_order: bool) -> UserTable:
-        """Find the table that a query names. Raises `PgError` if the name is unknown or ambiguous.
+    def candidates(
+        self, schema: Written | None, name: Written, search_path: Sequence[str], *, has_order: bool
+    ) -> list[Listed]:
+        """Return the tables and views that a name could mean.
 
         If the user has chosen the search path (`has_order`), the first schema with such a table wins, as in PostgreSQL.
         Otherwise all schemas count, because a new database could take any position.
         """
-        found: list[tuple[int, UserTable]] = []
+        found: list[Listed] = []
         for written in [schema] if schema else [Written(each, is_quoted=True) for each in search_path]:
-            if (listed := self._schema_named(written)) is not None:
+            if (listed := self.schema_named(written)) is not None:
                 names, tables = self._tables_of(listed).names, self.tables(listed)
-                found += [(at, tables[names.listed[at]]) for at in names.meanings(name)]
+                meant = [names.listed[at] for at in names.meanings(name)]
+                if self.changes:
+                    meant += [each for each in tables if each.lower() == name.text.lower() and each not in names.listed]
+                found += [tables[each] for each in meant if each in tables]
             if found and has_order:
                 break
+        return found
+
+    def find(self, schema: Written | None, name: Written, search_path: Sequence[str], *, has_order: bool) -> Listed:
+        """Find the table or view that a query names. Raises `PgError` if the name is unknown or ambiguous."""
+        found = self.candidates(schema, name, search_path, has_order=has_order)
         if name.is_quoted:
-            found = [(at, table) for at, table in found if table.name == name.text] or found
+            found = [table for table in found if table.name == name.text] or found
         if len(found) > 1:
-            choices = [self._full_name(table.schema_name, at) for at, table in found]
-            raise ambiguous("relation", name, choices, SqlState.AMBIGUOUS_ALIAS)
+            raise ambiguous("relation", name, list(map(self._choice, found)), SqlState.AMBIGUOUS_ALIAS)
         if found:
-            return found[0][1]
+            return found[0]
 
         if schema:
             raise PgError(SqlState.UNDEFINED_TABLE, f'relation "{schema.text}.{name.text}" does not exist')
@@ -137,7 +179,19 @@ class Schemas:
             self._tables[schema] = self._list_tables(schema, self.databases()[schema], self._reader)
         return self._tables[schema]
 
-    def _schema_named(self, written: Written) -> str | None:
+    def _stored(self, schema: str, name: str, relation: Relation) -> StoredTable | View:
+        if relation.kind is RelationKind.VIEW:
+            return View(schema, name, relation)
+        return StoredTable(schema, name, relation, self._read_rows)
+
+    def _with_changes(self, relations: Mapping[str, Relation], database: str) -> Mapping[str, Relation]:
+        names = {relation.name: name for name, relation in relations.items()}
+        kept = {name: each for name, each in relations.items() if (database, each.name) not in self.changes}
+        added = [after for _, after in self.changes.values() if after is not None and after.database == database]
+        return kept | {names.get(view.name, view.name): view for view in added}
+
+    def schema_named(self, written: Written) -> str | None:
+        """Return the name that the catalog shows for a schema, or None if there is no such schema."""
         names = self._known().names
         found = names.meanings(written)
         if len(found) > 1:
@@ -155,9 +209,12 @@ class Schemas:
         is_exact = written.is_quoted and written.text == _named(self.databases()[schema]).spelling
         return is_exact and "." not in written.text and len(self._tables_of(schema).by_name[ALL_DEVICES].devices) > 0
 
-    def _full_name(self, schema: str, position: int) -> str:
-        names = self._known().names
-        return f"{names.choice(names.listed.index(schema))}.{self._tables_of(schema).names.choice(position)}"
+    def _choice(self, table: Listed) -> str:
+        """Return the name with which a query reaches a table or view, for the message about an ambiguous one."""
+        schemas, names = self._known().names, self._tables_of(table.schema_name).names
+        name = names.choice(names.listed.index(table.name)) if table.name in names.listed else f'"{table.name}"'
+        remark = " (the points)" if isinstance(table, Table) and name.endswith("__table") else ""
+        return f"{schemas.choice(schemas.listed.index(table.schema_name))}.{name}{remark}"
 
 
 def _version_of(tables: Tables) -> object:

@@ -1,7 +1,7 @@
 """Maps the devices of a database to tables: one for each name directly below the database, and `all_devices`."""
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
@@ -25,6 +25,7 @@ from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import name_of, nodes_of
 from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.relations import Relation, RelationKind
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.tag_paths import measurement_and_keys
 
@@ -35,6 +36,8 @@ ALL_DEVICES = "all_devices"
 ALL_SERIES = "all_series"
 
 _GROUPINGS_MAX_COUNT = 16
+_KINDS_IN_NAMES = {RelationKind.TABLE: "imported", RelationKind.VIEW: "view"}
+"""The endings that tell these from a table of points with the same name, as in `machines__imported`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,9 +201,13 @@ class Tables(NamedTuple):
     names: Names
     by_name: Mapping[str, Table]
     """The tables of points by the names that the catalog shows for them. `names` also has `all_series`."""
+    relations: Mapping[str, Relation]
+    """The tables without time and the views, by such names."""
 
 
-def tables_of(schema_name: str, database: ListedDatabase, devices: DeviceList, precision: Precision) -> Tables:
+def tables_of(
+    schema_name: str, database: ListedDatabase, devices: DeviceList, precision: Precision, relations: Sequence[Relation]
+) -> Tables:
     depth = len(nodes_of(database.path))
     samples, sample_of = devices.similar_below(depth)
     # Similar devices belong to the same table, and have the same tag keys there. So one of each set is looked at.
@@ -225,9 +232,12 @@ def tables_of(schema_name: str, database: ListedDatabase, devices: DeviceList, p
     tables = {ALL_DEVICES: all_devices}
     spellings = sorted(kinds_by_table)
     permanent = [Named(name, "all", is_permanent=True) for name in (ALL_DEVICES, ALL_SERIES)]
-    names = Names([*permanent, *(Named(each, "table") for each in spellings)], fold=str)
-    for name, spelling in zip(names.listed[len(permanent) :], spellings, strict=True):
+    relations = sorted(relations, key=lambda relation: relation.name)
+    stored = [Named(relation.name, _KINDS_IN_NAMES[relation.kind]) for relation in relations]
+    names = Names([*permanent, *(Named(each, "table") for each in spellings), *stored], fold=str)
+    first_stored = len(permanent) + len(spellings)
+    for name, spelling in zip(names.listed[len(permanent) : first_stored], spellings, strict=True):
         positions, is_needed = members[spelling], spelling in needs_device
         own = devices.take(positions, kinds_by_table[spelling], kind_of_sample[sample_of[positions]])
         tables[name] = Table(schema_name, database, name, own, precision, has_tags=True, needs_device=is_needed)
-    return Tables(names, tables)
+    return Tables(names, tables, dict(zip(names.listed[first_stored:], relations, strict=True)))

@@ -4,10 +4,13 @@ import re
 from collections.abc import Callable
 
 from iotdb_cluster.apps.standard_sql.engine import Query
+from iotdb_cluster.apps.standard_sql.engine.definitions import RelationName
+from iotdb_cluster.apps.standard_sql.engine.names import Written
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.apps.standard_sql.protocol import commands
 from iotdb_cluster.apps.standard_sql.protocol.commands import Command, Statement
 from iotdb_cluster.apps.standard_sql.protocol.tokens import Kind, Token, tokens_of
+from iotdb_cluster.types.relations import RelationKind
 
 _SPELLED_OUT = {
     "time zone": "timezone",
@@ -85,7 +88,11 @@ class _Parser:
     def command(self) -> Command | None:
         first = self._take()
         command = self._command_after(first.value) if first.kind == Kind.WORD else None
-        if command is not None and not isinstance(command, commands.Declare) and self._peek() is not None:
+        if (
+            command is not None
+            and not isinstance(command, commands.Declare | commands.CreateView)
+            and self._peek() is not None
+        ):
             raise self._syntax_error()
         return command
 
@@ -93,7 +100,7 @@ class _Parser:
         match keyword:
             case "begin" | "start":
                 self._accept("work", "transaction")
-                return commands.Begin(self._transaction_modes())
+                return commands.Begin(*self._transaction_modes())
             case "commit" | "end":
                 self._accept("work", "transaction")
                 return commands.Commit()
@@ -127,30 +134,75 @@ class _Parser:
                 return commands.NoEffect("UNLISTEN")
             case "copy":
                 return self._copy()
+            case "create":
+                return self._create_view()
+            case "drop":
+                return self._drop()
         if keyword in _UNSUPPORTED:
             raise _unsupported(keyword.upper(), _UNSUPPORTED[keyword])
         return None
 
-    def _transaction_modes(self) -> bool:
-        """Parse the modes after BEGIN or SET TRANSACTION, and tell whether they ask for a snapshot (REPEATABLE READ or
-        SERIALIZABLE).
+    def _create_view(self) -> Command | None:
+        """Parse the rest of CREATE VIEW. Returns None for any other CREATE, which the engine refuses like any write."""
+        replaces = self._accept("or replace") is not None
+        if kind := self._accept("temp view", "temporary view", "materialized view", "recursive view"):
+            raise _unsupported(f"CREATE {kind.upper()}", "use CREATE VIEW, WITH in a query, or a continuous query")
+        if not self._accept("view"):
+            return None
+        name = self._relation_name()
+        columns: list[str] = []
+        if self._accept("("):
+            while not columns or self._expect(",", ")") == ",":
+                columns.append(self._name())
+        self._expect("as")
+        text = self._text[self._take().start :]
+        query = self._parse_query(text)
+        if query.is_explain or query.parameter_count:
+            raise PgError(SqlState.SYNTAX_ERROR, "a view needs a query without parameters and without EXPLAIN")
+        return commands.CreateView(name, tuple(columns), text, replaces)
 
-        The other modes change nothing for a read-only port."""
+    def _drop(self) -> Command | None:
+        if (kind := self._accept("table", "view")) is None:
+            return None
+        may_be_missing = self._accept("if exists") is not None
+        names = [self._relation_name()]
+        while self._accept(","):
+            names.append(self._relation_name())
+        if self._accept("cascade", "restrict"):
+            raise _unsupported("DROP with CASCADE or RESTRICT", "leave it out. Views that read what you drop stay")
+        return commands.Drop(RelationKind[kind.upper()], tuple(names), may_be_missing)
+
+    def _relation_name(self) -> RelationName:
+        """Parse the name of a table or view. As in a query, the name of a database before its schema has no effect."""
+        parts: list[Written] = []
+        while not parts or (len(parts) < 3 and self._accept(".")):
+            token = self._take(Kind.WORD, Kind.QUOTED)
+            parts.append(Written(token.value, is_quoted=token.kind == Kind.QUOTED))
+        return RelationName(parts[-2] if len(parts) > 1 else None, parts[-1])
+
+    def _transaction_modes(self) -> tuple[bool, bool | None]:
+        """Parse the modes after BEGIN or SET TRANSACTION.
+
+        Returns whether they ask for a snapshot (REPEATABLE READ or SERIALIZABLE), and whether they say READ ONLY.
+        """
         wants_snapshot = False
+        is_read_only = None
         while self._peek() is not None:
             if self._accept("isolation level repeatable read", "isolation level serializable"):
                 wants_snapshot = True
+            elif access := self._accept("read only", "read write"):
+                is_read_only = access == "read only"
             elif not self._accept("isolation level read committed", "isolation level read uncommitted"):
-                self._expect("read only", "read write", "deferrable", "not deferrable", ",")
-        return wants_snapshot
+                self._expect("deferrable", "not deferrable", ",")
+        return wants_snapshot, is_read_only
 
     def _savepoint(self) -> str:
         self._accept("savepoint")
         return self._name()
 
     def _set(self) -> Command:
-        if self._accept("transaction", "session characteristics as transaction"):
-            return commands.SetTransaction(self._transaction_modes())
+        if scope := self._accept("transaction", "session characteristics as transaction"):
+            return commands.SetTransaction(*self._transaction_modes(), is_for_session=scope != "transaction")
         is_local = not self._is_next("session authorization") and self._accept("session", "local") == "local"
         is_spelled_out = any(map(self._is_next, _SPELLED_OUT))
         name = self._variable()

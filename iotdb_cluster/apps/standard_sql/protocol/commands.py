@@ -7,17 +7,23 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 from iotdb_cluster.apps.standard_sql.engine import Query
+from iotdb_cluster.apps.standard_sql.engine.definitions import RelationName
+from iotdb_cluster.types.relations import RelationKind
 
 
 @dataclass(frozen=True, slots=True)
 class Begin:
     wants_snapshot: bool
     """True for the isolation levels REPEATABLE READ and SERIALIZABLE."""
+    is_read_only: bool | None = None
+    """True for READ ONLY, False for READ WRITE, and None if the statement names neither."""
 
 
 @dataclass(frozen=True, slots=True)
 class SetTransaction:
     wants_snapshot: bool
+    is_read_only: bool | None = None
+    is_for_session: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,6 +134,21 @@ class ExplainPrepared:
 
 
 @dataclass(frozen=True, slots=True)
+class CreateView:
+    name: RelationName
+    columns: tuple[str, ...]
+    query: str
+    replaces: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Drop:
+    kind: RelationKind
+    names: tuple[RelationName, ...]
+    may_be_missing: bool
+
+
+@dataclass(frozen=True, slots=True)
 class NoEffect:
     """A command that does nothing. Connection pools send these to undo things that this port does not have."""
 
@@ -148,6 +169,8 @@ Command = (
     | Declare
     | Fetch
     | CopyOut
+    | CreateView
+    | Drop
     | NoEffect
 )
 Statement = Query | Command

@@ -3,6 +3,7 @@
 import struct
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 
 import pyarrow as pa
 import structlog
@@ -105,10 +106,12 @@ class RequestLoop:
                 raise PgError(SqlState.PROTOCOL_VIOLATION, f"messages of the kind {message.kind!r} are not supported")
             # The client may have sent more steps before it saw the error. They are skipped.
             if not has_failed:
-                has_failed = not self._handle(message)
+                has_failed = not self._attempt(partial(self._handlers[message.kind], message.body))
                 if message.kind == FromClient.QUERY:
                     break
             message = self._receive()
+        if self._session.has_changes:
+            self._attempt(self._session.commit_request)
         self._session.end_request()
         return True
 
@@ -120,14 +123,14 @@ class RequestLoop:
             raise PgError(SqlState.IDLE_SESSION_TIMEOUT, text) from None
         return self._channel.receive(MESSAGE_MAX_BYTES, time.monotonic() + self._settings.frame_timeout_ms / 1000)
 
-    def _handle(self, message: Message) -> bool:
-        """Handle one message, and return True. If that fails, send the error to the client and return False.
+    def _attempt(self, handle: Callable[[], None]) -> bool:
+        """Handle a message or commit, and return True. If that fails, send the error to the client and return False.
 
         An `OSError`, or the termination of the connection, is raised instead.
         """
         self._begin_statement()
         try:
-            self._handlers[message.kind](message.body)
+            handle()
             return True
         except PgError as error:
             failure = error
@@ -184,7 +187,7 @@ class RequestLoop:
         texts = split_statements(body.string())
         if not texts:
             self._channel.send(FromServer.EMPTY_QUERY)
-        for text in texts:
+        for number, text in enumerate(texts, 1):
             statement = self._parsed(text)
             portal = Portal(Prepared(statement, [], len(text)), text_bytes=len(text))
             if isinstance(statement, commands.Fetch):
@@ -192,6 +195,10 @@ class RequestLoop:
             self._session.portals.add(UNNAMED, portal)
             if (schema := self._session.columns_of(portal)) is not None:
                 self._send_columns(schema, portal.are_binary)
+            elif number == len(texts):
+                # The client must not hear of a success that the commit then takes back.
+                self._session.start(portal)
+                self._session.commit_request()
             self._send_result(portal, None)
             self._begin_statement()
         self._session.portals.close(UNNAMED)

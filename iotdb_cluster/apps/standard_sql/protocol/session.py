@@ -49,7 +49,7 @@ class SqlSession:
         self._warn = warn
         self.variables = variables
         self.guard = guard
-        self.transaction = Transaction(variables)
+        self.transaction = Transaction(variables, engine)
         self.statements: Registry[Prepared] = Registry(STATEMENTS)
         self.portals: Registry[Portal] = Registry(PORTALS)
         self._ends_with_set_local = False
@@ -116,6 +116,15 @@ class SqlSession:
             self._ends_with_set_local = isinstance(statement, commands.Set) and statement.is_local
         return portal.outcome
 
+    @property
+    def has_changes(self) -> bool:
+        return bool(self._engine.changes)
+
+    def commit_request(self) -> None:
+        """Store the views and removals of a request outside a transaction block, after its last statement."""
+        if self.transaction.status == Status.IDLE and self.has_changes:
+            self._commit_changes()
+
     def end_request(self) -> None:
         """Finish a request of the client. Outside a transaction block, each request is a transaction of its own."""
         if self.transaction.status == Status.IDLE:
@@ -171,10 +180,40 @@ class SqlSession:
                 self.statements.close_all()
                 self.transaction.reset_variables()
                 return Outcome("DISCARD ALL")
+            case commands.CreateView() | commands.Drop():
+                return Outcome(self._define(statement))
             case commands.NoEffect(tag):
                 return Outcome(tag)
             case _:
                 assert_never(statement)
+
+    def _define(self, command: commands.CreateView | commands.Drop) -> str:
+        """Create or drop views or tables, and return the command tag. Only a commit stores the change."""
+        tag = "CREATE VIEW" if isinstance(command, commands.CreateView) else f"DROP {command.kind.name}"
+        self.transaction.require_writable(tag)
+        skipped = []
+        with self.guard.step():
+            if isinstance(command, commands.CreateView):
+                self._engine.create_view(command.name, command.columns, command.query, replaces=command.replaces)
+            else:
+                for name in command.names:
+                    if not self._engine.drop(name, command.kind):
+                        text = f'{command.kind.noun} "{name}" does not exist'
+                        if not command.may_be_missing:
+                            raise PgError(SqlState.UNDEFINED_TABLE, text)
+                        skipped.append(f"{text}, skipping")
+        for text in skipped:
+            self._warn(text)
+        return tag
+
+    def _commit_changes(self) -> None:
+        """Store the changes of the open transaction. As in PostgreSQL, a failed commit ends the transaction."""
+        try:
+            with self.guard.step(is_light=True):
+                self._engine.commit()
+        except PgError:
+            self.transaction.end(commits=False)
+            raise
 
     def _query(self, query: Query, parameters: Sequence[Parameter]) -> Outcome:
         is_light = reads_only_catalog(query.tree)
@@ -220,7 +259,10 @@ class SqlSession:
     def _change_transaction(self, command: commands.Transactional) -> str:
         """Run a transaction command, and return its command tag."""
         match command:
-            case commands.Begin(wants_snapshot) | commands.SetTransaction(wants_snapshot):
+            case commands.Begin(wants_snapshot, is_read_only) | commands.SetTransaction(wants_snapshot, is_read_only):
+                if is_read_only is not None:
+                    is_for_session = isinstance(command, commands.SetTransaction) and command.is_for_session
+                    self.transaction.set_read_only(is_read_only=is_read_only, is_for_session=is_for_session)
                 if wants_snapshot:
                     self._warn(_NO_SNAPSHOT)
                 if isinstance(command, commands.SetTransaction):
@@ -229,6 +271,8 @@ class SqlSession:
                 return "BEGIN"
             case commands.Commit() | commands.Rollback():
                 commits = isinstance(command, commands.Commit) and self.transaction.status != Status.FAILED
+                if commits and self.has_changes:
+                    self._commit_changes()
                 self.transaction.end(commits=commits)
                 self._close_unheld_portals()
                 return "COMMIT" if commits else "ROLLBACK"

@@ -49,9 +49,6 @@ _WITHOUT_EFFECT = {
     "client_min_messages": "notice",
     "default_table_access_method": "heap",
     "default_transaction_isolation": "read committed",
-    # Drivers refuse a server that says "on" unless they are told otherwise.
-    "default_transaction_read_only": "off",
-    "transaction_read_only": "off",
     "escape_string_warning": "on",
     "extra_float_digits": "1",
     "geqo": "on",
@@ -100,7 +97,7 @@ class Variables:
             "timezone": self._checked_time_zone,
             "search_path": _checked_search_path,
             "statement_timeout": _checked_timeout,
-            "pushdown": _checked_boolean,
+            **dict.fromkeys(("pushdown", "default_transaction_read_only", "transaction_read_only"), _checked_boolean),
         }
         self._defaults = {
             **self._fixed,
@@ -110,6 +107,8 @@ class Variables:
             "search_path": _LoginPath(", ".join(map(quoted_name, search_path))),
             "statement_timeout": "0",
             "pushdown": "on",
+            "default_transaction_read_only": "off",
+            "transaction_read_only": "off",
         }
         self.values: Mapping[str, str] = {}
         """The current values. The mapping is never changed in place, so a transaction can keep it for its rollback."""

@@ -120,6 +120,9 @@ def test_a_session_function_is_evaluated_again(pumps):
                 function.replace(cast(exp.Literal.number(self.count), "INTEGER"))
             return tree
 
+        def has_table(self, schema, name):
+            return False
+
         def table(self, schema, name):
             return None
 

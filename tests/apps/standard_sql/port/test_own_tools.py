@@ -2,6 +2,7 @@
 
 import io
 import json
+import signal
 import threading
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
@@ -153,11 +154,13 @@ def test_calls_without_a_meaning_in_standard_sql_are_refused(session, node):
         iotdb_cluster.connect([node.client_address], dialect="standard")
 
 
+def is_running(port):
+    return port.running_count and any(ENDLESS == each.activity.statement for each in port.server._backends.of_user(""))
+
+
 def test_cancel_ends_the_query_on_the_port(session, port):
     def cancel():
-        wait_for(
-            lambda: any(ENDLESS == each.activity.statement for each in port.server._backends.of_user("")), "it runs"
-        )
+        wait_for(lambda: is_running(port), "it runs")
         session.cancel()
 
     thread = threading.Thread(target=cancel)
@@ -215,6 +218,21 @@ def test_the_prompt_waits_for_a_semicolon_and_asks_before_it_drops_a_table(node,
         run_prompt(session, Statements(session, console, go_on=lambda: True, confirm=lambda text: False), console)
     for text in ("2 rows", "━ temperature", "CREATE VIEW", "cancelled: nothing was changed"):
         assert text in shown.getvalue()
+
+
+@pytest.mark.parametrize("words", [("sql", "-e", ENDLESS), ("export", ENDLESS, "never.csv")], ids=["sql", "export"])
+def test_ctrl_c_ends_the_query_of_a_command(run, port, words, tmp_path, monkeypatch):
+    def press():
+        wait_for(lambda: is_running(port), "it runs")
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+
+    monkeypatch.chdir(tmp_path)
+    thread = threading.Thread(target=press)
+    thread.start()
+    assert 130 == run(*words).exit_code
+    thread.join()
+    wait_for(lambda: not port.running_count, "the query has ended")
+    assert [] == list(tmp_path.iterdir())
 
 
 def test_a_script_is_split_by_the_rules_of_postgresql():

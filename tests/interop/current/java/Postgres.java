@@ -76,6 +76,24 @@ public class Postgres {
         }
     }
 
+    static void tablesAndViews(Connection connection) throws SQLException {
+        Statement statement = connection.createStatement();
+        statement.executeUpdate(
+            "CREATE VIEW lab.report AS SELECT site, sum(rated) AS total FROM press JOIN lab.machines USING (site) GROUP BY 1");
+        DatabaseMetaData meta = connection.getMetaData();
+        check(List.of("report"), column(meta.getTables(null, "lab", "%", new String[] {"VIEW"}), "TABLE_NAME"));
+        check(List.of("TABLE"), column(meta.getTables(null, "lab", "machines", null), "TABLE_TYPE"));
+        check(List.of("text", "int8"), column(meta.getColumns(null, "lab", "machines", "%"), "TYPE_NAME"));
+        check(List.of("text", "numeric"), column(meta.getColumns(null, "lab", "report", "%"), "TYPE_NAME"));
+        PreparedStatement query = connection.prepareStatement("SELECT total FROM lab.report WHERE site = ?");
+        for (int run = 0; run < 7; run++) {
+            query.setString(1, "ulm");
+            check(List.of("1750"), column(query.executeQuery(), "total"));
+        }
+        statement.executeUpdate("DROP VIEW lab.report");
+        check(List.of(), column(meta.getTables(null, "lab", "%", new String[] {"VIEW"}), "TABLE_NAME"));
+    }
+
     static void pagesAndErrors(Connection connection) throws SQLException {
         connection.setAutoCommit(false);
         Statement statement = connection.createStatement();
@@ -101,6 +119,7 @@ public class Postgres {
             metadata(connection.getMetaData());
             parameters(connection);
             dates(connection);
+            tablesAndViews(connection);
             pagesAndErrors(connection);
         }
         System.out.println("done");

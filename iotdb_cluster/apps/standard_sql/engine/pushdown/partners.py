@@ -23,10 +23,12 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.partner_rows import (
     bounded_by_rows,
     values_for,
 )
+from iotdb_cluster.apps.standard_sql.engine.pushdown.selections import selection_of
+from iotdb_cluster.apps.standard_sql.engine.pushdown.subqueries import constants_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.table_uses import TableUse, needed_columns
 from iotdb_cluster.apps.standard_sql.engine.pushdown.time_bounds import possible_times
 from iotdb_cluster.apps.standard_sql.engine.pushdown.trends import trend_of
-from iotdb_cluster.apps.standard_sql.engine.scans.selection import Selection
+from iotdb_cluster.apps.standard_sql.engine.scans.selection import ScanRange, Selection
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Table
 from iotdb_cluster.apps.standard_sql.engine.templates import call, column, find_all, identifier
@@ -38,6 +40,9 @@ TABLE_ROWS_MAX_COUNT = 10_000
 
 A table's size is not known beforehand, so this many rows may be read in vain.
 """
+
+_KEYS_MAX_COUNT = 200
+"""The most rows whose values are compared as constants with an expression of tags. Each costs time to translate."""
 
 _RUNS_MAX_COUNT = 8
 """The most join partners (tables or subqueries on the other side of a join) that a statement tries to run in advance.
@@ -73,7 +78,7 @@ def with_partners(
     conditions."""
     for partner, own_links in _by_partner(_usable(links, use.table, use.statement)):
         if not _reads_tables(partner, use.bindings):
-            query = _select_from(partner, values_for(own_links, use.table), use.bindings)
+            query = _select_matching(partner, values_for(own_links, use.table), use.bindings)
             rows = None
             if use.bindings.is_self_contained(partner):
                 rows = run_first(query, partner, ROWS_MAX_COUNT, use.bindings, runner)
@@ -83,12 +88,35 @@ def with_partners(
         for link in own_links:
             selection = _with_listed_keys(selection, link, selections, use.bindings)
             selection = _within_its_times(selection, link, selections, use.statement)
-    return selection
+    return _with_computed_keys(selection, links, use, runner)
 
 
 def _usable(links: Sequence[Link], table: Table, statement: Statement) -> list[Link]:
     """Return the join conditions that can narrow the table's devices or time range."""
     return [link for link in links if _is_of_key(link, table) or trend_of(link.own, table, statement) is not None]
+
+
+def _with_computed_keys(selection: Selection, links: Sequence[Link], use: TableUse, runner: Runner) -> Selection:
+    """Narrow the devices by join conditions such as `asset::int = machines.id`, whose other side is in memory.
+
+    A tag is a string, whereas a list of machines often has numbers.
+    """
+    table, bindings = use.table, use.bindings
+    for link in links:
+        if link.operator is not CompareOp.EQ or _is_of_key(link, table) or not is_about_keys(link.own, table):
+            continue
+        if _reads_tables(link.partner, bindings) or not bindings.is_self_contained(link.partner):
+            continue
+        query = _select_matching(link.partner, values_for([link], table), bindings)
+        rows = run_first(query, link.partner, _KEYS_MAX_COUNT, bindings, runner)
+        is_exact = rows is not None and (
+            pa.types.is_integer(rows.schema.types[0]) or rows.schema.types[0] == pa.string()
+        )
+        if rows is not None and is_exact and (constants := constants_of(rows)) is not None:
+            condition = exp.In(this=exp.paren(link.own), expressions=constants)
+            devices = selection_of(table, [condition], use.statement)[0].devices
+            selection = selection.in_pieces([ScanRange(selection.times, devices)])
+    return selection
 
 
 def _is_of_key(link: Link, table: Table) -> bool:
@@ -224,6 +252,21 @@ def _select_from(partner: exp.Expr, items: list[exp.Expr], bindings: Bindings) -
     query = exp.Select(expressions=[moved_to(name, item) for item in items], from_=exp.From(this=relation))
     conditions = [moved_to(name, condition) for condition in requirements_of(partner, bindings).conditions]
     return query.where(*conditions, copy=False) if conditions else query
+
+
+def _select_matching(partner: exp.Expr, items: list[exp.Expr], bindings: Bindings) -> exp.Select:
+    """Return a query like `_select_from` that also leaves out the rows without a match in a third table in memory.
+
+    So a condition on a list of halls narrows the list of machines, and with it the devices.
+    """
+    query = _select_from(partner, items, bindings)
+    name = query.args["from_"].this.alias
+    for link in requirements_of(partner, bindings).links:
+        if link.operator is CompareOp.EQ and isinstance(bindings.source_of(link.partner), pa.Table):
+            values = _select_from(link.partner, [exp.alias_(link.other, "value")], bindings)
+            condition = exp.In(this=exp.paren(moved_to(name, link.own)), query=exp.Subquery(this=values))
+            query.where(condition, copy=False)
+    return query
 
 
 def _reads_tables(partner: exp.Expr, bindings: Bindings) -> bool:

@@ -27,6 +27,9 @@ from iotdb_cluster.apps.standard_sql.engine.tables import Table
 from iotdb_cluster.apps.standard_sql.engine.templates import identifier
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
+IS_VIEW = "is_view"
+"""The key in the metadata of a subquery that stands for a view. It sees no names of the query around it."""
+
 
 class FromClause:
     """Resolves the FROM of one SELECT.
@@ -114,7 +117,9 @@ class FromClause:
                 if argument.arg_key not in ("alias", "offset", "joins"):
                     resolve_expression(argument, Scope(earlier, self._outer), self._resolution)
             return _columns_of_function(node, function, name)
-        if isinstance(node, exp.Lateral):
+        if node.meta_get(IS_VIEW):
+            scope = Scope(NO_NAMES, None)
+        elif isinstance(node, exp.Lateral):
             scope = Scope(earlier, self._outer)
         else:
             scope = Scope(NO_NAMES, self._outer, neighbours=earlier)

@@ -1,12 +1,14 @@
 """Decides which names in FROM mean a WITH query, and keeps the name of each such query apart from all others."""
 
 from collections import Counter
+from collections.abc import Callable
 
+import pyarrow as pa
 from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.relations import visible_ctes
 from iotdb_cluster.apps.standard_sql.engine.resolution.scopes import FindTable
-from iotdb_cluster.apps.standard_sql.engine.schemas import UserTable
+from iotdb_cluster.apps.standard_sql.engine.schemas import Listed
 from iotdb_cluster.apps.standard_sql.engine.templates import find_all, identifier
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
@@ -22,7 +24,7 @@ def resolve_with_names(tree: exp.Expr, find_table: FindTable) -> None:
         return
     _check_duplicates(ctes)
     tables = [node for node in nodes if isinstance(node, exp.Table)]
-    meanings = [(table, _meant_cte(table, find_table)) for table in tables]
+    meanings = [(table, meant_cte(table, find_table)) for table in tables]
     names = [cte.alias for cte in ctes] + [table.name for table, cte in meanings if cte is None]
     uses = Counter(map(str.lower, names))
     for cte in ctes:
@@ -41,7 +43,7 @@ def _check_duplicates(ctes: list[exp.CTE]) -> None:
             raise PgError(SqlState.SYNTAX_ERROR, f'WITH query name "{name}" specified more than once')
 
 
-def _meant_cte(node: exp.Table, find_table: FindTable) -> exp.CTE | None:
+def meant_cte(node: exp.Table, find_table: Callable[[exp.Table], Listed | pa.Table | None]) -> exp.CTE | None:
     """Return the WITH query that a table name means, if any.
 
     One that differs in case counts only if no table has the exact spelling.
@@ -53,7 +55,7 @@ def _meant_cte(node: exp.Table, find_table: FindTable) -> exp.CTE | None:
     if not similar:
         return None
     table = find_table(node)
-    is_exact_table = table.name == node.name if isinstance(table, UserTable) else table is not None
+    is_exact_table = table.name == node.name if isinstance(table, Listed) else table is not None
     return None if is_exact_table else similar[0]
 
 
