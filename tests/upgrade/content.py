@@ -2,6 +2,7 @@
 
 import json
 
+from iotdb_cluster.client.calls.relation_calls import RelationCalls
 from iotdb_cluster.protocol.payloads.periods import decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest, RenameResponse
@@ -57,6 +58,8 @@ def content(call, number):
         }
     if number >= 13:
         found["properties"] = _properties(call, current, "root.renamed.**")
+    if number >= 14:
+        found["relations"] = _relations(call, current, "root.lists")
     return json.loads(json.dumps(found))
 
 
@@ -113,6 +116,15 @@ def _properties(call, session, pattern):
     request = encode_record(RenameRequest(RenameAction.LIST, paths=(pattern,)))
     schemas = decode_schemas(decode_message(RenameResponse, call("renameStep", session, request)).schemas)
     return {schema.path: dict(schema.props) for schema in schemas if schema.props}
+
+
+def _relations(call, session, database):
+    """The text of each view, and the rows of each table."""
+    calls = RelationCalls(lambda method, request: call(method, session, request))
+    return {
+        relation.name: relation.query or repr(calls.read_table(database, relation.name)[1].to_pydict())
+        for relation in calls.list(database)
+    }
 
 
 def _points(call, session, statement):

@@ -447,6 +447,24 @@ def renames_of_format_14(session, turn, address):
     session.execute(f"DELETE FROM {old}.v, {new}.v WHERE time = 1")
 
 
+def relations_of_format_14(session, turn):
+    """A table that each round replaces, one of every type, a view, and a table that is dropped."""
+    import pyarrow as pa
+
+    from iotdb_cluster.types.relations import RelationKind
+
+    calls = session.relations
+    calls.store_table("root.lists", "numbers", pa.table({"n": [turn, 0]}), replace=True)
+    types = [pa.bool_(), pa.int64(), pa.float32(), pa.float64(), pa.decimal128(12, 2), pa.string(), pa.date32()]
+    columns = [pa.array([turn, None], pa.int32()).cast(arrow_type) for arrow_type in types]
+    columns += [pa.array([turn, None], arrow_type) for arrow_type in (pa.time64("us"), pa.timestamp("us", "UTC"))]
+    columns.append(pa.array([b"\xff", None]))
+    calls.store_table("root.lists", f"Types {turn}", pa.table(columns, [str(column.type) for column in columns]))
+    calls.store_view("root.lists", "report", f"SELECT n + {turn} FROM numbers", replace=True)
+    if turn == 2:
+        calls.drop("root.lists", "Types 1", RelationKind.TABLE)
+
+
 def _seal(state, database):
     """No call of a client seals a database without dropping it, so this sends the plans as a node does."""
     from iotdb_cluster.client.admin.calls import DATA_SERVICE, NodeClient
@@ -523,5 +541,6 @@ if __name__ == "__main__":
                 renames_of_format_14(session, turn, address)
             if number >= 14:
                 deletes_of_format_14(session, turn)
+                relations_of_format_14(session, turn)
     if number >= 13:
         passwords_of_format_13(connect, address)
