@@ -89,7 +89,8 @@ def test_a_column_stays_text_if_a_type_would_lose_something(read_text, cells):
 def test_a_note_names_the_cell_that_makes_a_column_text_and_options_settle_it(read_text, monkeypatch):
     monkeypatch.setattr(csv_table, "PIECE_BYTES", 16)
     text = "id,power,built\n1,5 kW,20260131\n2,7 kW,20260201\n3,8 kW,20260202\nnew,9 kW,20260203\n"
-    (note,) = read_text(text).layout.notes
+    note, of_unit = read_text(text).layout.notes
+    assert of_unit.endswith("have a unit. To store only the numbers, pass --types 'power=DOUBLE'")
     assert note.startswith("the column 'id' is text because of 'new' in line 5")
     job = read_text(text, no_value=["new"], types={"power": "DOUBLE", "3": "DATE"})
     assert [1, 5.0, date(2026, 1, 31)] == [values[0] for values in columns(job).values()]
@@ -106,7 +107,7 @@ def test_a_note_names_the_cell_that_makes_a_column_text_and_options_settle_it(re
         ("a,b\nx,y\nz,w\n1,2\n3,4\n", {}, {"a": ["x", "z", "1", "3"], "b": ["y", "w", "2", "4"]}),
         ("Machines\n\nid;a;b\n1;x;y\n1;x;y\n", {}, {"id": [1, 1], "a": ["x", "x"], "b": ["y", "y"]}),
         ("sep=;\nid;a\n1;x\n", {}, {"id": [1], "a": ["x"]}),
-        ("id,a,\n1,x,\n,,\n\n2,,\n", {}, {"id": [1, 2], "a": ["x", None]}),
+        ("id,a,\n1,x,\n,,\n\n  \n2,,\n", {}, {"id": [1, 2], "a": ["x", None]}),
         ("a,b\nx,y\n", {"names": ["c", "d"]}, {"c": ["a", "x"], "d": ["b", "y"]}),
         ("a,b\nx,1\n", {"names": ["c", "d"]}, {"c": ["x"], "d": [1]}),
         ("a,2026\nx,1\n", {"header_line": 1}, {"a": ["x"], "2026": [1]}),
@@ -140,6 +141,12 @@ def test_every_line_below_the_headings_is_a_row(read_text, text, options, expect
 )
 def test_what_is_in_doubt_is_refused_with_a_remedy(read_text, text, options, message):
     assert message in read_text(text, **options).refusal.message
+
+
+def test_long_columns_get_the_same_types(read_text):
+    rows = [f"{row},part {row:x},14.03.2026,06:00,{'none' if row < 1_100 else 5}\n" for row in range(1_200)]
+    job = read_text("id,name,day,begins,late\n" + "".join(rows))
+    assert [["bigint"], ["text"], ["date"], ["time"], ["bigint"]] == list(job.layout.column_types.values())
 
 
 def test_a_file_beyond_the_limit_is_not_read_to_its_end(read_text, monkeypatch):

@@ -45,6 +45,7 @@ _TIME_OF_DAY = r"^\s*(?P<hour>[01]?\d|2[0-3]):(?P<minute>[0-5]\d)(?::(?P<second>
 _YEAR = r"(?:^|\D)(?:1[89]\d\d|2\d\d\d|9999)(?:\D|$)"
 """Matches a year of four digits. Business software writes the year 9999 for "no end"."""
 _DATE_YEARS = range(1, 10_000)
+_FIRST_CELLS = 1_000
 
 
 class FileColumn(NamedTuple):
@@ -75,10 +76,22 @@ class ColumnConverter:
         self._kinds = {
             column.name: kinds_of(column.cells, layout.no_value, [])
             for column in columns
-            if column.cells.type == pa.string()
+            if column.cells.type == pa.string() and not self._is_plain_text(column.cells)
         }
         unions = [union for union in map(_union, self._kinds.values()) if self._number_type(union) == "DOUBLE"]
         self._decimal_marks = {mark for mark, shows in kind.SHOWS_MARK.items() if any(one & shows for one in unions)}
+
+    def _is_plain_text(self, cells: pa.Array) -> bool:
+        """Tell whether most of the first cells of a long column are neither numbers nor times.
+
+        That spares the others a closer look, which is slow for names and ids, because no two have the same shape.
+        """
+        first = cells.drop_null()[:_FIRST_CELLS]
+        if len(first) < _FIRST_CELLS or is_pattern(self._layout.time_format):
+            return False
+        is_text = has(kinds_of(first, self._layout.no_value, []), kind.TEXT)
+        is_moment = _matches(first, _TIME_OF_DAY) | mask_of(moments_of(first).is_valid())
+        return bool(2 * (is_text & ~is_moment).sum() > _FIRST_CELLS)
 
     def convert(self, column: FileColumn) -> pa.Array:
         """Return the values of a column. Raises `ValueRefused` if a cell does not fit the type that the user chose."""
@@ -133,7 +146,8 @@ class ColumnConverter:
         return self._dates(texts, form) if name == "DATE" else self._timestamps(texts, form)
 
     def _detected(self, column: FileColumn) -> pa.Array:
-        kinds = self._kinds[column.name]
+        if (kinds := self._kinds.get(column.name)) is None:
+            return self._texts(column.cells)
         union = _union(kinds)
         name = self._number_type(union)
         # A unit, the plus of a phone number, and the letter of a code such as 12E3 would be lost.
@@ -147,6 +161,11 @@ class ColumnConverter:
             converted = self._moments(column, _without(column.cells, has(kinds, kind.MARK)))
         if converted is not None and not converted.is_bad.any():
             return converted.values
+        if name in _PLAIN_TYPES and has_unit:
+            self._layout.notes.append(
+                f"the column '{shown(column.name)}' is text because its numbers have a unit. To store only the "
+                f"numbers, pass {types_option(column.name, 'DOUBLE')}"
+            )
         is_bad = has(kinds, kind.TEXT) if converted is None else converted.is_bad
         if 0 < 2 * is_bad.sum() < np.count_nonzero(kinds & ~np.uint64(kind.MARK)):
             row = int(is_bad.argmax())

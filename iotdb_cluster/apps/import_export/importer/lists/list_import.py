@@ -5,7 +5,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import accumulate
 from pathlib import Path
-from typing import NoReturn
 
 import numpy as np
 import pyarrow as pa
@@ -180,11 +179,12 @@ def _in_zone(values: pa.Array, zone: str) -> pa.Array:
 def _all_batches(table: Table, layout: Layout, on_progress: Callable[[Progress], None]) -> list[Batch]:
     """Read all rows. A file beyond the limits is refused as soon as that shows."""
 
-    def refuse(number: int, cells: Sequence[str], reason: str) -> NoReturn:
-        raise ValueRefused(
-            f"{layout.file}, {table.unit} {number}: {reason}. Nothing was written. Correct it, or leave it out with "
-            "--skip-lines"
-        )
+    def refuse(number: int, cells: Sequence[str], reason: str) -> None:
+        if any(map(str.strip, cells)):
+            raise ValueRefused(
+                f"{layout.file}, {table.unit} {number}: {reason}. Nothing was written. Correct it, or leave it out "
+                "with --skip-lines"
+            )
 
     batches: list[Batch] = []
     row_count = size_bytes = 0
