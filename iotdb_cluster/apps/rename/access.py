@@ -1,6 +1,7 @@
-"""Checks that a rename changes nobody's access to the renamed points, whether by a grant or by a pipe."""
+"""Checks that a rename changes nobody's access to the renamed points and tables, whether by a grant or by a pipe."""
 
 from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 from iotdb_cluster.apps.rename.stages import SeriesPair, Stage, paths_down_to
 from iotdb_cluster.cluster.metagroup.accounts import Account, Accounts
@@ -17,12 +18,21 @@ from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.paths import ROOT, is_prefix
 
 
+class MovedPath(NamedTuple):
+    old_path: str
+    new_path: str
+    content: str = "the renamed points"
+
+
 class Access:
     """The grants and pipes that concern some renamed series: `notes` to show, and `refusals` with their remedies."""
 
-    def __init__(self, accounts: Accounts, pipes: Pipes, stages: Sequence[Stage]) -> None:
+    def __init__(
+        self, accounts: Accounts, pipes: Pipes, stages: Sequence[Stage], relations: Sequence[MovedPath]
+    ) -> None:
         self._accounts = accounts
         self._pairs = [pair for stage in stages for pair in stage.pairs]
+        self._moved = [*(MovedPath(pair.old_path, pair.new_path) for pair in self._pairs), *relations]
         self._roots = {root for stage in stages for root in stage.roots}
         self.notes: list[str] = []
         self.refusals: list[str] = []
@@ -37,7 +47,7 @@ class Access:
             return frozenset(places.intersection([ROOT, *paths_down_to(path)]))
 
         # One pair stands for all pairs to which the same grants apply.
-        examples = {(places_above(pair.old_path), places_above(pair.new_path)): pair for pair in reversed(self._pairs)}
+        examples = {(places_above(pair.old_path), places_above(pair.new_path)): pair for pair in reversed(self._moved)}
         of_old_paths = {place for old_places, _ in examples for place in old_places} - {ROOT}
         for holder in (*accounts.users, *accounts.roles):
             for path, privilege in holder.grants:
@@ -50,7 +60,7 @@ class Access:
         self.refusals = list(dict.fromkeys(self.refusals))
 
     def _changes_for(
-        self, account: Account, pair: SeriesPair, old_places: frozenset[str], new_places: frozenset[str]
+        self, account: Account, pair: MovedPath, old_places: frozenset[str], new_places: frozenset[str]
     ) -> Iterator[str]:
         grants = [(holder, grant) for holder in self._accounts.holders(account) for grant in holder.grants]
 
@@ -70,7 +80,7 @@ class Access:
         for holder, (path, privilege) in unmatched(new_places, old_places):
             remedy = self._grant(privilege, _counterpart(path, pair.new_path, pair.old_path, levels), holder)
             yield (
-                f"{name} would gain {privilege} on the renamed points, by the grant on {current_path_text(path)}. "
+                f"{name} would gain {privilege} on {pair.content}, by the grant on {current_path_text(path)}. "
                 f"If that is intended, first run {remedy}. Otherwise revoke that grant"
             )
 

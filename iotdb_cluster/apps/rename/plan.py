@@ -5,7 +5,7 @@ from dataclasses import replace
 from itertools import islice
 
 from iotdb_cluster.apps.import_export.importer.unit_names import are_different, are_same
-from iotdb_cluster.apps.rename.access import Access
+from iotdb_cluster.apps.rename.access import Access, MovedPath
 from iotdb_cluster.apps.rename.calls import RenameCalls, Schemas
 from iotdb_cluster.apps.rename.path_moves import PathMove, moves_of_parts, pattern_text
 from iotdb_cluster.apps.rename.results import QueryResults
@@ -25,7 +25,7 @@ from iotdb_cluster.types.paths import (
     split_series,
 )
 from iotdb_cluster.types.patterns import BELOW, overlap
-from iotdb_cluster.types.relations import Relation
+from iotdb_cluster.types.relations import Relation, relation_path
 from iotdb_cluster.types.schema import ALIAS, ATTRIBUTE, TAG, DataType, TimeseriesSchema
 
 _LEVELS_ABOVE_TAGS = 3
@@ -73,7 +73,7 @@ class RenamePlan:
         ttls = TtlPlan(calls, state, self.stages, {*state.databases, *self.new_databases}, self._moved_ttls())
         self.new_ttls = ttls.new_rules
         moved = [pair for stage in self.stages for pair in stage.pairs]
-        access = Access(state.accounts, state.pipes, self.stages)
+        access = Access(state.accounts, state.pipes, self.stages, self._moved_relations())
         self.notes += [*self._notes_on_queries(), *access.notes, *_notes_on_labels(raw), *_notes_on_floats(raw)]
         self.notes += self._notes_on_written_parts(written)
         self.refusals += [*self._refusals_of_series(moved), *ttls.refusals, *results.refusals, *access.refusals]
@@ -113,6 +113,14 @@ class RenamePlan:
     def relations(self) -> list[Relation]:
         """The tables without time and the views that follow their databases."""
         return [stored.relation for path in self.old_databases for stored in self.state.relations.of(path).stored]
+
+    def _moved_relations(self) -> list[MovedPath]:
+        return [
+            MovedPath(
+                one.path, relation_path(self.heir_of(one.database), one.name), f"the {one.kind.noun} {one.full_name}"
+            )
+            for one in self.relations
+        ]
 
     def _refusals_of_relations(self) -> Iterator[str]:
         arriving: set[tuple[str, str]] = set()
