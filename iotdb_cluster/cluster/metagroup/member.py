@@ -14,7 +14,7 @@ from iotdb_cluster.cluster.metagroup.entries import DatabasePlan, MetaChange, de
 from iotdb_cluster.cluster.metagroup.membership.bootstrap import nodes_named_by
 from iotdb_cluster.cluster.metagroup.membership.majorities import checked_change, checked_takeover
 from iotdb_cluster.cluster.metagroup.membership.takeovers import Takeover
-from iotdb_cluster.cluster.metagroup.snapshot import MetaImage, decode_image, encode_image
+from iotdb_cluster.cluster.metagroup.snapshot import MetaImage, decode_image, encode_image, image_parts
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.raft import effects as fx
 from iotdb_cluster.cluster.raft.core import Raft
@@ -216,7 +216,7 @@ class MetaGroupMember(RaftMember):
         image = self._applied_image()
 
         def save() -> None:
-            self._file.save(image.last, encode_image(image))
+            self._file.save(image.last, *image_parts(image))
             self.context.runtime.call_soon(partial(self._compact, upto))
 
         self._is_saving = True

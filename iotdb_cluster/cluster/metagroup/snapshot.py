@@ -29,7 +29,7 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import MalformedInput, UnknownVersion
 from iotdb_cluster.protocol.payloads.moves import encode_book, encode_slots, read_book, read_slots
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i32, i64, pairs, read_all, text
-from iotdb_cluster.protocol.payloads.records import encode_record, read_record, read_records
+from iotdb_cluster.protocol.payloads.records import encode_record, read_record, read_records, record_parts
 from iotdb_cluster.protocol.payloads.roster import encode_roster, read_roster, read_start, started_payload
 from iotdb_cluster.protocol.payloads.snapshots import decode_meta_snapshot, encode_meta_snapshot
 from iotdb_cluster.topology.placement import Placement
@@ -87,10 +87,14 @@ class MetaImage:
 
 def encode_image(image: MetaImage) -> bytes:
     """Encode a snapshot: first IoTDB 0.10's layout with the databases, then our log position, membership and state."""
-    extension = (
-        _POSITION.pack(image.last.term, image.last.index) + image.membership.encode() + encode_state(image.state)
-    )
-    return encode_meta_snapshot(MetaSnapshot((), tuple(sorted(image.state.databases)), extension))
+    return b"".join(image_parts(image))
+
+
+def image_parts(image: MetaImage) -> list[bytes]:
+    """Return the bytes of `encode_image` in parts. To copy all tables at once would hold up the other threads."""
+    position = _POSITION.pack(image.last.term, image.last.index) + image.membership.encode()
+    head = encode_meta_snapshot(MetaSnapshot((), tuple(sorted(image.state.databases)), position))
+    return [head, *_state_parts(image.state)]
 
 
 def decode_image(data: bytes) -> MetaImage:
@@ -105,6 +109,10 @@ def decode_image(data: bytes) -> MetaImage:
 
 def encode_state(state: MetaState) -> bytes:
     """Encode the whole state. Equal states give equal bytes. Empty sections are left out."""
+    return b"".join(_state_parts(state))
+
+
+def _state_parts(state: MetaState) -> list[bytes]:
     replacements = state.replacements
     sections = {
         FORMAT_SECTION: state.format != FORMAT_2 and i32(state.format),
@@ -135,7 +143,6 @@ def encode_state(state: MetaState) -> bytes:
         MOVED_BUCKETS_SECTION: bool(state.moved_buckets) and encode_slots(state.moved_buckets),
         TAG_KEYS_SECTION: bool(state.tag_keys.entries) and state.tag_keys.encode(),
         RENAMES_SECTION: state.renames != Renames() and encode_record(state.renames),
-        RELATIONS_SECTION: state.relations != Relations() and encode_record(state.relations),
         PRECISION_SECTION: state.precision is not Precision.MS and text(state.precision),
     }
     parts = [
@@ -146,7 +153,11 @@ def encode_state(state: MetaState) -> bytes:
         each(state.starts, lambda pair: started_payload(*pair).body),
         encode_book(state.moves),
     ]
-    return b"".join(parts + [text(name) + blob(data) for name, data in sections.items() if data])
+    parts += [text(name) + blob(data) for name, data in sections.items() if data]
+    if state.relations != Relations():
+        relations = record_parts(state.relations)
+        parts += [text(RELATIONS_SECTION), i32(sum(map(len, relations))), *relations]
+    return parts
 
 
 def _encode_zones(state: MetaState) -> bytes:

@@ -42,11 +42,16 @@ class _Form(NamedTuple):
 
 
 def encode_record(record: object) -> bytes:
+    return b"".join(record_parts(record))
+
+
+def record_parts(record: object) -> list[bytes]:
+    """Return the bytes of a record in parts, so that a large one need not be copied as a whole."""
     form = _form_of(cast(Any, type(record)))
     assert form.type.struct is not None, "a record is a dataclass"
     parts: list[bytes] = []
     writer_of(form.type.struct)(form.to_thrift(record), parts.append)
-    return b"".join(parts)
+    return parts
 
 
 def read_record[R](record_class: type[R], reader: PayloadReader) -> R:

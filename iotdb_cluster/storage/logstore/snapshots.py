@@ -3,18 +3,23 @@
 import struct
 import threading
 import zlib
+from collections.abc import Sequence
+from contextlib import closing
 from dataclasses import dataclass
 
 from iotdb_cluster.errors import Corruption
+from iotdb_cluster.storage.logstore.paths import TEMPORARY_SUFFIX
 from iotdb_cluster.types.damage import may_exist, read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import release_too_old
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import EntryId
 
 FORMAT_VERSION = 1
 META_SNAPSHOT_FILE = "raft/meta-snapshot"
 _MAGIC = b"METASNAP"
 _HEADER = struct.Struct(">8sIqqQI")
+_STEP_BYTES = MIB
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,15 +43,37 @@ class MetaSnapshotFile:
         self._lock = threading.Lock()
         self._saved_index = 0
 
-    def save(self, last: EntryId, data: bytes) -> None:
+    def save(self, last: EntryId, *parts: bytes) -> None:
         """Replace the file, unless a newer snapshot was saved meanwhile. Any thread may call this method."""
-        fields = _HEADER.pack(_MAGIC, FORMAT_VERSION, last.term, last.index, len(data), 0)[:-4]
-        checksum = zlib.crc32(data, zlib.crc32(fields))
+        size_bytes = sum(map(len, parts))
+        fields = _HEADER.pack(_MAGIC, FORMAT_VERSION, last.term, last.index, size_bytes, 0)[:-4]
+        checksum = zlib.crc32(fields)
+        for part in parts:
+            checksum = zlib.crc32(part, checksum)
+        content = (fields, checksum.to_bytes(4, "big"), *parts)
         with self._lock:
-            if last.index >= self._saved_index:
-                self._disk.write_durably(self._path, b"".join((fields, checksum.to_bytes(4, "big"), data)))
-                self._saved_index = last.index
-                self._must_exist = True
+            if last.index < self._saved_index:
+                return
+            if size_bytes <= _STEP_BYTES:
+                self._disk.write_durably(self._path, b"".join(content))
+            else:
+                self._write_in_steps(content)
+            self._saved_index = last.index
+            self._must_exist = True
+
+    def _write_in_steps(self, parts: Sequence[bytes]) -> None:
+        """Replace the file like `write_durably`, but sync often, because a sync of the log may wait for each."""
+        beside = self._path + TEMPORARY_SUFFIX
+        with closing(self._disk.append(beside, truncate_to=0)) as file:
+            step = bytearray()
+            for part in parts:
+                step += part
+                if len(step) >= _STEP_BYTES:
+                    file.write_durably(step)
+                    step = bytearray()
+            file.write(step)
+            file.sync()
+        self._disk.rename(beside, self._path)
 
     def load(self) -> StoredSnapshot | None:
         if not may_exist(self._disk, self._path):

@@ -1,5 +1,6 @@
 """The meta group's snapshot on disk: whole, or refused."""
 
+from contextlib import suppress
 from random import Random
 
 import pytest
@@ -46,3 +47,28 @@ def test_a_crash_at_any_step_leaves_the_old_snapshot_or_the_new() -> None:
             disk.crash()
             seen.add(MetaSnapshotFile(disk).load())
     assert {old, new} == seen
+
+
+def test_a_crash_at_any_step_of_a_large_snapshot_leaves_the_old_one_or_the_new(monkeypatch) -> None:
+    monkeypatch.setattr("iotdb_cluster.storage.logstore.snapshots._STEP_BYTES", 8)
+    old, new = StoredSnapshot(EntryId(1, 1), b"old"), StoredSnapshot(EntryId(1, 2), b"large" * 4)
+    seen = set()
+    for at in range(1, 30):
+        disk = SimDisk(Random(at))
+        MetaSnapshotFile(disk).save(old.last, old.data)
+        disk.crash_at(at)
+        with suppress(SimulatedCrash):
+            MetaSnapshotFile(disk).save(new.last, *[b"large"] * 4)
+        disk.forget_troubles()
+        disk.crash()
+        seen.add(MetaSnapshotFile(disk).load())
+        MetaSnapshotFile(disk).save(new.last, new.data)
+        assert new == MetaSnapshotFile(disk).load()
+    assert {old, new} == seen
+
+
+def test_a_snapshot_from_the_background_does_not_replace_a_newer_one() -> None:
+    snapshots = MetaSnapshotFile(SimDisk(Random(0)))
+    snapshots.save(EntryId(1, 20), b"installed")
+    snapshots.save(EntryId(1, 10), b"late")
+    assert StoredSnapshot(EntryId(1, 20), b"installed") == snapshots.load()

@@ -68,15 +68,16 @@ def test_the_log_does_not_grow_with_each_replacement_and_a_new_node_gets_the_sna
     assert {**WITH_REPORT, "noise": noise(MIB + 1, 3)} == scene.content("root.raw")
 
 
-def test_no_turn_syncs_much_more_than_one_piece():
-    """A node sends no heartbeats while a turn waits for the disk."""
+def test_a_large_table_reaches_the_disk_in_small_steps_and_its_snapshot_outside_the_turns():
+    """A node sends no heartbeats while a turn waits for the disk, which may be busy with another sync."""
     scene = Shop(1, log_keep_mb=1)
     (node,) = scene.nodes
     sizes = {True: [], False: []}
     node.disk.on_sync = lambda path, size: sizes[node._in_turn].append(size)
     scene.relations.store_table("root.raw", "noise", noise(4 * MIB))
     scene.run_ms(1_000)
-    assert max(sizes[True]) < 1.2 * MIB < max(sizes[False])
+    assert max(sizes[True]) < 1.2 * MIB
+    assert max(sizes[False]) < 1.6 * MIB < sum(sizes[False])
 
 
 def test_the_memory_limit_refuses_a_table_but_not_a_smaller_replacement():
@@ -109,6 +110,16 @@ def test_they_stay_when_a_device_is_renamed():
     scene = Shop()
     scene.rename("root.raw.d", "root.new.d")
     assert (WITH_REPORT, {}) == (scene.content("root.raw"), scene.content("root.new"))
+
+
+@pytest.mark.parametrize(
+    ("granted", "change"),
+    [("root.raw.machines", "lose READ_DATA"), ("root.new.report", "gain READ_DATA on the view raw.report")],
+)
+def test_a_rename_changes_nobody_s_access_to_them(granted, change):
+    scene = Shop()
+    scene.run("CREATE USER anna 'a secret'", f"GRANT READ_DATA ON {granted} TO USER anna")
+    assert f"user anna would {change}" in scene.refusal("root.raw", "root.new")
 
 
 def test_a_rename_never_replaces_a_table():
