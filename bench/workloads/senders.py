@@ -1,5 +1,6 @@
 """What a request costs in the shapes that real senders have."""
 
+import statistics
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -26,6 +27,7 @@ FIRST_REQUESTS = 8
 """They create the series of a case."""
 CONNECTIONS = 30
 SENDERS = 4
+SCANS = 3
 SPARSE_SCANS_FROM = 13
 """The releases of earlier formats would take minutes to return the empty cells of a PLC."""
 _QUIET_S, _QUIET_SHARE = 0.5, 0.03
@@ -104,8 +106,8 @@ def senders(run: Run) -> None:
     """CPU time of all processes for the requests of Telegraf, PLCs, small sensors and changing records.
 
     The systems alternate twenty times in each case. A figure includes four flushes and the merges after them, and
-    leaves out what a system uses while it is idle. The points of lines and tablets are then read back and compared, and
-    the CPU time of that read is a figure, too. A small `--scale` gives the flushes a larger share.
+    leaves out what a system uses while it is idle. A small `--scale` gives the flushes a larger share. Another figure
+    is the mean of three scans of the new files. At last, the points of lines and tablets are read back and compared.
 
     `--beside floor` adds a bare program that only receives, syncs and stores the requests of one client.
     """
@@ -150,14 +152,19 @@ def _measure(run: Run, case: Case, database: str) -> None:
             system.check_count(points)
     for cluster in run.clusters:
         _check_count(cluster, database, points)
-        if cluster.storage_format < SPARSE_SCANS_FROM or case.write:
-            continue
-        before_s = cluster.cpu_s()
+    readers = [cluster for cluster in run.clusters if cluster.storage_format >= SPARSE_SCANS_FROM]
+    scans = [{cluster: cluster.cpu_ms(partial(_scan, cluster, database)) for cluster in readers} for _ in range(SCANS)]
+    for cluster in readers:
+        run.add(f"{case.name}, reading all points, CPU ms", cluster, statistics.mean(each[cluster] for each in scans))
         if case.tablets:
             read_back.check_tablets(cluster.session, database, islice(case.tablets(), requests))
-        else:
+        elif bodies:
             read_back.check_points(cluster.session, database, chain.from_iterable(bodies))
-        run.add(f"{case.name}, reading all points, CPU ms", cluster, 1000 * (cluster.cpu_s() - before_s))
+
+
+def _scan(cluster: Cluster, database: str) -> None:
+    for _ in cluster.session.scan(f"root.{database}.**"):
+        pass
 
 
 def _port(system: System, protocol: Protocol, database: str) -> int:
