@@ -345,6 +345,13 @@ def files_of_format_12(session, turn):
     session.insert_tablet("root.minima.d", ["v"], ["DOUBLE"], 600 * turn + np.arange(600), [values])
 
 
+def files_of_format_14(session, turn):
+    """Enough rows without empty cells for a full file: decimals, values with all digits, and integers."""
+    times = 600 * turn + np.arange(600)
+    columns = [times / 4, np.sqrt(times + 0.5), 3 * times]
+    session.insert_tablet("root.gapless.d", ["v", "w", "n"], ["DOUBLE", "DOUBLE", "INT64"], times, columns)
+
+
 def rows_of_format_13(session, turn):
     """Whole numbers that create DOUBLE series, and a row that is refused because its device lies below a series."""
     session.insert_row("root.doubles.row", turn, [f"v{turn}"], [turn])
@@ -541,6 +548,7 @@ if __name__ == "__main__":
                 renames_of_format_14(session, turn, address)
             if number >= 14:
                 deletes_of_format_14(session, turn)
+                files_of_format_14(session, turn)
                 relations_of_format_14(session, turn)
     if number >= 13:
         passwords_of_format_13(connect, address)
