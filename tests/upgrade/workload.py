@@ -251,14 +251,16 @@ def widenings_of_format_7(session, turn):
     session.insert_row(f"root.widened.d{turn - 1}", turn - 1, names, [0.5, 1.5, 0.1])
 
 
-def negative_totals_of_format_8(session, turn):
+def negative_totals_of_format_8(session, turn, number):
     """A continuous query lists the notice of a negative total. It runs once for 1970, and next in the year 2068."""
     if turn > 1:
         return
     session.insert_tablet("root.feed_in.d", ["kwh"], ["DOUBLE"], [1_000, 2_000, 3_000], [[-20.0, -1_170.0, -20.0]])
+    # From format 14 on, such a step is a notice only if the call accepts it.
+    call = "increase(kwh, 'restarts'='true')" if number >= 14 else "increase(kwh)"
     session.execute(
         "CREATE CQ fed RESAMPLE EVERY 18000d BOUNDARY 0 "
-        "BEGIN SELECT increase(kwh) INTO root.db6.fed(kwh) FROM root.feed_in.d GROUP BY(24h) END"
+        f"BEGIN SELECT {call} INTO root.db6.fed(kwh) FROM root.feed_in.d GROUP BY(24h) END"
     )
     for _ in range(600):
         (computed_until,) = [row[3] for row in session.query("SHOW CQS") if row[0] == "fed"]
@@ -452,6 +454,12 @@ def renames_of_format_14(session, turn, address):
         pairs = (PathPair(f"{old}.*", f"{new}.*"),)
         RenameCalls(cluster).step(RenameRequest(RenameAction.BEGIN, paths=(old, new), pairs=pairs))
     session.execute(f"DELETE FROM {old}.v, {new}.v WHERE time = 1")
+    # The pipe of this database remembers the rename.
+    old, new = f"root.piped.from{turn}", f"root.piped.to{turn}"
+    session.insert_row(old, turn, ["u"], [0.5])
+    subprocess.run(
+        [sys.executable, "-m", "iotdb_cluster.cli.main", "rename", old, new, "-y", "--node", address], check=True
+    )
 
 
 def relations_of_format_14(session, turn):
@@ -526,7 +534,7 @@ if __name__ == "__main__":
                 widenings_of_format_7(session, turn)
             if number >= 8:
                 sparse_blocks_of_format_8(session, turn)
-                negative_totals_of_format_8(session, turn)
+                negative_totals_of_format_8(session, turn, number)
             if number >= 9:
                 deletes_of_format_9(session, turn)
                 tag_keys_of_format_9(session, turn)
