@@ -158,6 +158,7 @@ def test_a_workload_without_a_table_is_refused_before_it_runs(small_page, capsys
         "standard",
         "everyday",
         "small",
+        "reads",
         "forms",
         "drawn",
         "top",

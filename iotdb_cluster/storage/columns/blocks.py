@@ -8,6 +8,7 @@ part. A *head* is the name, type and properties of a column.
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Set as AbstractSet
 from dataclasses import replace
 from functools import cached_property
 from itertools import chain, pairwise
@@ -135,7 +136,7 @@ class DeviceRows:
         """The rows for which `keep` is true, without devices that have no row left."""
         if keep.all():
             return self
-        kept = np.cumsum(keep, dtype=ENDS)[self.ends - 1]
+        kept = np.flatnonzero(keep).searchsorted(self.ends).astype(ENDS)
         has_rows = np.diff(kept, prepend=np.int32(0)) > 0
         devices = tuple(self.devices[at] for at in np.flatnonzero(has_rows).tolist())
         own = self.columns
@@ -148,6 +149,16 @@ class DeviceRows:
         return replace(
             self, columns=own.only(keys) if isinstance(own, SparseColumns) else {key: own[key] for key in keys}
         )
+
+    def has_any_of(self, measurements: AbstractSet[str]) -> bool:
+        """Return False only if no row has a value in one of these measurements."""
+        if isinstance(self.columns, SparseColumns):
+            return any(cells.has_name(name) for cells in self.columns.cells.values() for name in measurements)
+        return any(name in measurements for name, _ in self.columns)
+
+    def of_measurements(self, measurements: AbstractSet[str]) -> DeviceRows:
+        """The same rows with only the columns of these measurements, in whatever types they have."""
+        return self.only(key for key in self.columns if key[0] in measurements)
 
     def slice(self, low: int, high: int) -> DeviceRows:
         """Rows `low` to `high`, at least one, without copying."""

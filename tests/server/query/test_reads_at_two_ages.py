@@ -34,6 +34,7 @@ from tests.server.query.test_scan_clauses import LARGE_PAGES, answer_of
 from tests.storage.timeseries.timeseries_model import create
 
 pytestmark = pytest.mark.slow
+from tests.storage.timeseries.timeseries_model import tablet
 
 YOUNG, OLD = 14, 62
 """Days, with a file each. A summary has four of them, and the last two files have none."""
@@ -202,6 +203,21 @@ def test_a_search_by_value_opens_only_the_files_around_its_matches():
             heat.skip(load.unmatched(is_match))
             assert [*range(5 * DAY, 6 * DAY)] == heat.next_batch(1_000)[0].tolist()
         assert 4 == len(aged.disk.opened_data_files)
+
+
+def test_a_scan_with_a_condition_skips_the_times_that_summaries_rule_out():
+    def matches(store, load):
+        scan = replace(EVERYTHING, devices=PUMPS[:1], condition=((MeasurementTest("load", CompareOp.EQ, load),),))
+        return [(time, cells[HEAT]) for _, time, cells in answer_of(store, scan)]
+
+    aged = AgedStore(YOUNG)
+    while write_next_summary(aged.store):
+        pass
+    assert [(5 * DAY, 5 * DAY)] == matches(aged.started(), 5 * DAY)
+    assert 4 == len(aged.disk.opened_data_files)
+    # The other values of a late match lie in a file that the summaries rule out.
+    aged.write(tablet(PUMPS[0], {"load": (LOAD[1], [-1])}, [3 * DAY]))
+    assert [(3 * DAY, 3 * DAY)] == matches(aged.store, -1)
 
 
 def test_the_extent_of_a_long_range_is_estimated_from_few_files(monkeypatch):

@@ -137,7 +137,7 @@ class _PageAggregator:
         """The position in the request of the first device of each group."""
         self._group_of: Positions = (is_first.cumsum() - 1)[pages.in_request]
         """The group of each device of the reader. The groups are numbered without gaps."""
-        readable = {ROW, *pages.columns.row_rule.keys}
+        readable = {ROW}.union(*pages.columns.chosen)
         self._partials = [each for each in aggregation.partials if (each.series or ROW) in readable]
         self._functions: dict[ColumnKey, set[PartialFunction]] = {ROW: set()}
         for each in self._partials:

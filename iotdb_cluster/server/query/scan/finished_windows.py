@@ -14,7 +14,7 @@ unchanged windows between them are recomputed, too.
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import replace
-from itertools import filterfalse
+from itertools import chain, filterfalse
 from typing import NamedTuple
 
 import numpy as np
@@ -260,8 +260,9 @@ def _key_of(pages: PageReader, aggregation: Aggregation, limits: PageLimits) -> 
     condition = repr(scan.condition)
     windows = aggregation.width, aggregation.origin % aggregation.width
     question = tuple(scan.devices), tuple(aggregation.groups), aggregation.partials, scan.rows, condition, windows
-    # These are the columns that exist, and that the user may read.
-    columns = tuple(pages.columns.row_rule.keys)
+    # Other series matter only if they decide which rows the user may see.
+    rule = pages.columns.row_rule
+    columns = (*chain(*pages.columns.chosen), *pages.columns.tested) if rule.are_all else tuple(rule.keys)
     widened = tuple(map(pages.reader.widened.of_device.get, scan.devices))
     size_bytes = _DEVICE_BYTES * len(scan.devices) + sum(map(len, scan.devices)) + len(condition)
     size_bytes += _OBJECT_BYTES * (len(aggregation.partials) + len(columns))

@@ -57,7 +57,7 @@ Runs of unwanted series count, too, so there may be very many.
 MANY_SPARSE_COLUMNS = 8
 """The number of wanted columns from which those of sparse rows are aggregated together, instead of one by one."""
 
-_ALL_ROWS = RowRule((), are_all=True)
+_ALL_ROWS = RowRule(tuple, are_all=True)
 
 
 class RunTable(Protocol):

@@ -10,7 +10,7 @@ enough for a block. A row's *shape* is its list of measurements and types.
 import struct
 from bisect import bisect_left, bisect_right
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import accumulate, chain, compress
@@ -188,6 +188,22 @@ class WaitingRows(NamedTuple):
     @property
     def times(self) -> Times:
         return np.array([row[1] for row in self.rows], dtype=TIME)
+
+    def chosen(self, devices: Container[str], measurements: Container[str] | None) -> WaitingRows:
+        """Return the rows of some devices. With `measurements`, only their values stay, and the rows that have one."""
+        rows = [row for row in self.rows if row[0] in devices]
+        if measurements is None:
+            return WaitingRows(tuple(rows), self.clean)
+        narrowed: dict[int, tuple[RowShape, list[int]]] = {}
+        for number, shape in {id(row[2]): row[2] for row in rows}.items():
+            if places := [place for place, (name, _) in enumerate(shape.keys) if name in measurements]:
+                narrowed[number] = shape_of(tuple([shape.keys[place] for place in places])), places
+        chosen = [
+            (device, time, own[0], tuple([values[place] for place in own[1]]))
+            for device, time, shape, values in rows
+            if (own := narrowed.get(id(shape)))
+        ]
+        return WaitingRows(tuple(chosen), self.clean)
 
     def as_block(self) -> MemoryBlock:
         return MemoryBlock(arrays_of_rows(self.rows), self.clean)

@@ -170,6 +170,15 @@ class FileSource:
         """Tell, by the file's index, whether no row in these row ranges (`parts`) has a value in the column `key`."""
         return self._fills(parts, key) <= {Fill.NONE}
 
+    def has_values(self, parts: Positions, key: ColumnKey) -> Mask:
+        """Return a mask of the row ranges (`parts`) in which, by the file's index, the column `key` has a value."""
+        index = self.reader.index
+        position = index.position_of(key)
+        if position is None:
+            return np.zeros(len(parts), np.bool_)
+        fills = index.parts.fill[parts[:, NUMBER]].tolist()
+        return np.array([index.fills[fill][position - len(FIXED_COLUMNS)] != Fill.NONE for fill in fills], np.bool_)
+
     def is_filled_without(self, parts: Positions, measurements: Container[str]) -> Mask:
         """Return a mask of the row ranges (`parts`) in which a measurement outside of `measurements` fills each row."""
         index = self.reader.index

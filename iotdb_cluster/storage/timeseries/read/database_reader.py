@@ -16,8 +16,9 @@ A *batch* is a time range with the files that have points in it, and a *walk* go
 A *band* is a group of a wide device's measurements that is stored in files of its own, called *tiles*.
 """
 
-from collections.abc import Callable, Container, Hashable, Iterator, Sequence
+from collections.abc import Callable, Container, Hashable, Iterable, Iterator, Sequence
 from dataclasses import replace
+from functools import cached_property, partial
 from hashlib import blake2b
 from itertools import pairwise, repeat
 from typing import NamedTuple
@@ -30,8 +31,7 @@ from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
 from iotdb_cluster.storage.columns.series_table import ROW, SeriesTable
 from iotdb_cluster.storage.columns.values import TIME, Times
 from iotdb_cluster.storage.timeseries.memory.deletions import without_deleted
-from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock, WaitingRows
-from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
+from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.read.chunks import (
@@ -60,7 +60,7 @@ from iotdb_cluster.storage.timeseries.read.overlaps import Overlaps, by_device
 from iotdb_cluster.storage.timeseries.read.timeline import FileBatch, Timeline
 from iotdb_cluster.storage.timeseries.read.widened_files import file_sources
 from iotdb_cluster.storage.timeseries.summaries.directory import SummaryDirectory
-from iotdb_cluster.storage.timeseries.summaries.silence import WantedPoints
+from iotdb_cluster.storage.timeseries.summaries.silence import MayMatch, WantedPoints
 from iotdb_cluster.types.paths import WILDCARD
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.spans import Span
@@ -113,8 +113,10 @@ class DatabaseReader:
         """A mask over `lookup.measurements` of those whose values the caller does not use, or None if it uses all."""
         self._files: list[FileSource] = []
         """The files to which the most recently built table of parts (row ranges) refers."""
-        self._blocks = [BlockSource(_block_of(each), view.widened) for each in view.memory]
-        self._sources: list[Source] = [*self._blocks]
+        self._measurements: frozenset[str] | None = None
+        """The measurements of which a row needs a value to matter to the caller, or None if every row matters."""
+        self._required: tuple[Sequence[ColumnKey], MayMatch | None] | None = None
+        self._sources: list[Source] = []
         """The files and memory blocks to which the most recently built table of parts refers, oldest first."""
         self._covered, self._covers = np.empty(0, np.int64), NO_PARTS
         """The sorted `part_keys` of the parts that newer rows may replace, and for each key the range of those rows.
@@ -146,6 +148,34 @@ class DatabaseReader:
         is_unread = [name != WILDCARD and name not in measurements for name in self.lookup.measurements]
         self._is_unread = np.array(is_unread) if any(is_unread) else None
 
+    def choose_measurements(self, measurements: Iterable[str]) -> None:
+        """Promise to need only the values of these measurements, and only the rows that have one.
+
+        The reader then skips files and rows in memory that have none, so that a series costs what its own points cost.
+        Call this before the first read.
+        """
+        self._measurements = frozenset(measurements)
+        self.timeline.choose_measurements(self._measurements)
+
+    def require(self, keys: Sequence[ColumnKey], values: MayMatch | None) -> None:
+        """Promise to need only the rows with a value in one of these columns, so that `walk` may skip other times.
+
+        If there is only one column, `values` may say which of its values count.
+        """
+        self._required = keys, values
+
+    @cached_property
+    def _blocks(self) -> list[BlockSource]:
+        """The blocks in memory, oldest first, without those that lack all chosen measurements."""
+        blocks = []
+        for stored in self._view.memory:
+            if isinstance(stored, MemoryBlock):
+                if self._measurements is None or stored.rows.has_any_of(self._measurements):
+                    blocks.append(stored)
+            elif (waiting := stored.chosen(set(self.devices), self._measurements)).rows:
+                blocks.append(waiting.as_block())
+        return [BlockSource(block, self._view.widened) for block in blocks]
+
     def over(self, rows: DeviceRows) -> DatabaseReader:
         """Return a reader of the same devices whose only data is `rows`, which must already be merged."""
         view = DatabaseView(self.database, self.devices, NO_FILES, (MemoryBlock(rows, 0),), ())
@@ -160,7 +190,16 @@ class DatabaseReader:
         """
         most_files = min(self.timeline.files.settings.batch_files, 1 + _PARTS_OF_A_FILE_BATCH // len(self.devices))
         points = None if wanted is None else WantedPoints(wanted)
-        return self.timeline.walk(first, last, points, newest_first=newest_first, most_files=most_files)
+        if self._required is not None:
+            keys, values = self._required
+            points = WantedPoints(partial(_with_columns, wanted or self.rows_of, keys), values)
+        for batch in self.timeline.walk(first, last, points, newest_first=newest_first, most_files=most_files):
+            if batch.files or self._required is None:
+                yield batch
+            else:
+                # A row may have its required point in memory, and its other values in a file.
+                times = self.times_in_memory(batch.first, batch.last).tolist()
+                yield batch._replace(files=self.timeline.at_times(times).files)
 
     def growing_batches(self, first: int, last: int, wanted: Wanted, *, newest_first: bool) -> Iterator[FileBatch]:
         """Divide a time range into batches of files like `walk`, but begin small, for a search that mostly ends early.
@@ -235,7 +274,8 @@ class DatabaseReader:
                 break
             tables.append(found := self._parts_in(number, places, first, last))
             np.maximum.at(begins, found[:, DEVICE], found[:, FIRST])
-        table = self._with_sorted_memory(np.concatenate(tables), first, last)
+        table = np.concatenate(tables)
+        table = self._with_sorted_memory(table, int(begins[table[:, DEVICE]].min(initial=last)), last)
         return self._with_covers(between(table, begins[table[:, DEVICE]], last))
 
     def stored_parts(self, file_batch: FileBatch, places: Positions) -> Iterator[tuple[Source, Positions]]:
@@ -354,10 +394,12 @@ class DatabaseReader:
     def _with_sorted_memory(self, table: Positions, first: int, last: int) -> Positions:
         """Return a table of parts (row ranges) in which each device's rows in memory are sorted and do not overlap.
 
-        The memory rows of devices that were written out of order are merged into one new sorted block. Otherwise
-        hundreds of blocks might overlap.
+        The memory rows from `first` to `last` of devices that were written out of order are merged into one new sorted
+        block. Otherwise hundreds of blocks might overlap.
         """
         in_memory = table[:, SOURCE] >= len(self._files)
+        if not in_memory.any():
+            return table
         ordered, is_overlapped = by_device(table[in_memory])
         is_mixed = np.zeros(len(self.devices), np.bool_)
         is_mixed[table[in_memory][ordered[is_overlapped], DEVICE]] = True
@@ -366,13 +408,26 @@ class DatabaseReader:
         is_mixed &= np.bincount(table[in_memory, DEVICE], minlength=len(self.devices)) > 0
         if not is_mixed.any():
             return table
-        table, places = table[~(in_memory & is_mixed[table[:, DEVICE]])], np.flatnonzero(is_mixed)
-        names = frozenset([self.devices[at] for at in places.tolist()])
-        blocks = [(select_devices(each.block, names), each.clean) for each in self._blocks]
-        rows = joined([without_deleted(rows, clean, self._deletions) for rows, clean in blocks])
-        if not len(rows):
-            return table
-        return np.concatenate((table, between(self.add_rows(rows), first, last)))
+        is_merged = in_memory & is_mixed[table[:, DEVICE]]
+        merged = table[is_merged]
+        oldest_first = self.chunks(merged[np.argsort(merged[:, SOURCE], kind="stable")])
+        rows = joined([self._rows_to_merge(chunk.parts, first, last) for chunk in oldest_first])
+        table = table[~is_merged]
+        return np.concatenate((table, self.add_rows(rows))) if len(rows) else table
+
+    def _rows_to_merge(self, parts: Positions, first: int, last: int) -> DeviceRows:
+        """Return the rows from `first` to `last` in some row ranges of one memory block, without deleted points."""
+        source = self._blocks[parts.item(0, SOURCE) - len(self._files)]
+        rows, times = source.block, source.times(0)
+        has_part = np.zeros(len(rows.devices), np.bool_)
+        has_part[parts[:, NUMBER]] = True
+        is_needed = has_part.repeat(rows.counts)
+        if first > source.min_time or last < source.max_time:
+            is_needed &= (first <= times) & (times <= last)
+        if self._measurements is not None:
+            rows = rows.of_measurements(self._measurements)
+            is_needed &= rows.has_value()
+        return without_deleted(rows.where(is_needed), source.clean, self._deletions)
 
     def add_rows(self, rows: DeviceRows) -> Positions:
         """Add sorted rows to the reader as a new memory block, and return their row ranges (parts).
@@ -388,6 +443,8 @@ class DatabaseReader:
         A part is marked if a newer file or block has rows of its device within its time range, unless the two are known
         to hold different series (`Overlaps.pairs`). Only the timestamps of the newer rows are read.
         """
+        if len(table) < 2:
+            return table
         order, is_overlapped = by_device(table)
         if not is_overlapped.any():
             return table
@@ -604,6 +661,14 @@ class DatabaseReader:
         return column_bytes * (columns + 1) <= self.cache.limit_bytes
 
 
+def _with_columns(wanted: Wanted, keys: Sequence[ColumnKey]) -> SeriesTable:
+    """Return the series with these columns of each device that has a wanted series."""
+    series = wanted()
+    devices = [series.devices[at] for at in sorted(set(series.device_of.tolist()))]
+    device_of, key_of = np.indices((len(devices), len(keys))).reshape(2, -1)
+    return SeriesTable(devices, keys, device_of, key_of)
+
+
 def _growing_spans(file_batch: FileBatch, blocks: Sequence[BlockSource], *, newest_first: bool) -> Iterator[Span]:
     """Divide the time range of a batch of files into growing ranges, from its newest or its oldest end.
 
@@ -652,10 +717,6 @@ def _rows_within(begins: Positions, ends: Positions, count: int) -> Mask:
     is_within = np.zeros(count, np.bool_)
     is_within[ranges(begins, ends - begins)] = True
     return is_within
-
-
-def _block_of(memory: MemoryBlock | WaitingRows) -> MemoryBlock:
-    return memory if isinstance(memory, MemoryBlock) else memory.as_block()
 
 
 def part_keys(parts: Positions) -> Positions:

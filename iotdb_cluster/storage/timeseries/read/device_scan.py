@@ -80,7 +80,9 @@ class DeviceScanner:
         reader.restrict_to(used)
         if self.scan.rows is RowChoice.WITH_VALUES or self.scan.condition:
             # Only rows with a value of these measurements can count.
-            reader.timeline.choose_measurements(used)
+            reader.choose_measurements(used)
+        if columns.filter is not None:
+            reader.require(*columns.filter.required())
         return PageReader(self.scan, reader, columns, self.check)
 
     def _columns(self) -> ScanColumns:

@@ -123,7 +123,7 @@ class LastPointSearch:
         is_here[in_table] = True
         lacking = wanted[is_here[series.device_of[wanted]]]
         if ROW not in series.keys:
-            reader.timeline.choose_measurements(name for name, _ in series.keys)
+            reader.choose_measurements(name for name, _ in series.keys)
 
         def still_wanted() -> SeriesTable:
             return series.take(lacking)

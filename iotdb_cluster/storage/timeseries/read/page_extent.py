@@ -9,7 +9,6 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, DEVICE, END, FileSource
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, PageReader
 from iotdb_cluster.storage.timeseries.read.timeline import FileBatch
-from iotdb_cluster.types.devices import RowChoice
 
 TESTED_PAGES = 16
 """The factor by which a page with a condition may test more cells than it can hold."""
@@ -46,9 +45,7 @@ def page_extent(pages: PageReader, limits: PageLimits, first: int, last: int) ->
     files: dict[str, _NeededFile] = {}
 
     def wanted() -> SeriesTable:
-        if scan.rows is RowChoice.WITH_VALUES:
-            return columns.series(np.arange(count), columns.chosen)
-        return reader.rows_of(np.flatnonzero(pages.in_request < count))
+        return pages.wanted_series(count)
 
     index_bytes = 0
     for batch in reader.walk(first, last, wanted):

@@ -6,6 +6,7 @@ The terms *chunk* and *part* are explained in `chunks.py`.
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import accumulate, pairwise
 from typing import NamedTuple
 
 import numpy as np
@@ -13,9 +14,10 @@ import numpy as np
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey
 from iotdb_cluster.storage.columns.coded_texts import text_lengths
 from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.frames import Column, Mask, last_of_equal, ranges
+from iotdb_cluster.storage.columns.frames import Column, Mask, ranges
 from iotdb_cluster.storage.columns.page_texts import TextCollector
 from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.columns.values import TIME, Times, blank
 from iotdb_cluster.storage.timeseries.read.chunks import (
     BEGIN,
@@ -97,6 +99,38 @@ class Position(NamedTuple):
     time: int
 
 
+_Selection = Positions | slice
+"""Some rows. Consecutive ones are a slice, which copies several times as fast."""
+
+
+class _PageRows(NamedTuple):
+    """The devices and timestamps of a page's rows, sorted by the request's order of devices and then by time."""
+
+    ends: Positions
+    """For each device of the request, the position after its last row."""
+    times: Times
+
+    @property
+    def counts(self) -> Positions:
+        counts = self.ends.copy()
+        counts[1:] -= self.ends[:-1]
+        return counts
+
+    def position_of(self, row: int) -> Position:
+        return Position(int(self.ends.searchsorted(row, "right")), self.times.item(row))
+
+    def count_before(self, position: Position) -> int:
+        begin: int = self.ends.item(position.device - 1) if position.device else 0
+        return begin + int(self.times[begin : self.ends.item(position.device)].searchsorted(position.time))
+
+    def first(self, count: int) -> _PageRows:
+        return self if count == len(self.times) else _PageRows(np.minimum(self.ends, count), self.times[:count].copy())
+
+    def take(self, rows: Positions) -> _PageRows:
+        """Return the rows at some ascending positions."""
+        return _PageRows(rows.searchsorted(self.ends), self.times[rows])
+
+
 class PageReader:
     """Builds the pages (responses) of a scan.
 
@@ -113,6 +147,13 @@ class PageReader:
         self.check = check
         self.in_request = _positions_in(scan.devices, reader.devices)
         """For each device of the reader, its position in the request."""
+
+    def wanted_series(self, device_count: int) -> SeriesTable:
+        """Return the series of the request's first devices without which a time range has no rows for the scan."""
+        columns = self.columns
+        if self.scan.rows is not RowChoice.WITH_VALUES and columns.filter is None:
+            return self.reader.rows_of(np.flatnonzero(self.in_request < device_count))
+        return columns.series(np.arange(device_count), [sorted({*keys, *columns.tested}) for keys in columns.chosen])
 
     def pages(self, parts: Positions, limits: PageLimits) -> Iterator[DevicePage]:
         """Yield in pages all rows of these row ranges (`parts`) that pass the scan's condition.
@@ -146,16 +187,16 @@ class PageReader:
             parts, end = self._first_exact_parts(parts, limits.cells)
         else:
             parts, end = self._first_passing(row_filter, parts, limits.cells)
-        devices = times = np.empty(0, TIME)
+        rows = _PageRows(np.zeros(len(self.scan.devices), np.int64), np.empty(0, TIME))
         columns: dict[ColumnKey, Column] = {}
         if len(parts):
-            devices, times, columns, end = self._merged_rows(parts, end, limits)
+            rows, columns, end = self._merged_rows(parts, end, limits)
         read, resume = len(self.scan.devices), None
         if end is not None:
             # With a condition, a device may have begun although none of its parts is in the page.
             has_begun = row_filter is not None or bool((self.in_request[parts[:, DEVICE]] == end.device).any())
             read, resume = (end.device + 1, end.time) if has_begun else (end.device, None)
-        return DevicePage(np.bincount(devices, minlength=read).astype(ENDS), times, columns, resume)
+        return DevicePage(rows.counts[:read].astype(ENDS), rows.times, columns, resume)
 
     def _first_exact_parts(self, parts: Positions, most_cells: int) -> tuple[Positions, Position | None]:
         """Return the first row ranges (parts) in scan order that fit into `most_cells`, and where the rest begins.
@@ -164,11 +205,10 @@ class PageReader:
         over a long time), even a short time range cuts a long row range of each device. So only the first devices are
         narrowed, and then more until the page is full. As in `_first_parts`, the result may exceed `most_cells`.
         """
-        devices = self.in_request[parts[:, DEVICE]]
         stored_cells = _NARROWED_PAGES * most_cells
         while True:
             _, stored_end = self._first_parts(parts, stored_cells)
-            near = parts if stored_end is None else parts[devices <= stored_end.device]
+            near = parts if stored_end is None else parts[self.in_request[parts[:, DEVICE]] <= stored_end.device]
             exact = self.reader.with_exact_rows(near, self.check)
             is_taken, end = self._first_parts(exact, most_cells)
             if end is not None or len(near) == len(parts):
@@ -229,64 +269,50 @@ class PageReader:
 
     def _merged_rows(
         self, parts: Positions, end: Position | None, limits: PageLimits
-    ) -> tuple[Positions, Times, dict[ColumnKey, Column], Position | None]:
-        """The device, time and values of each row of the page, and where the next page begins."""
-        chunks = list(self.reader.chunks(parts))
+    ) -> tuple[_PageRows, dict[ColumnKey, Column], Position | None]:
+        """Return the rows of the page, their values, and where the next page begins."""
+        devices = self.in_request[parts[:, DEVICE]]
+        most_rows = max(1, limits.cells // self.columns.widths.item(devices.max()))
         # All bands of a device begin together. Of each, only a page of rows and the one after them can matter.
-        width = int(self.columns.widths[self.in_request[parts[:, DEVICE]].max()])
-        most_rows = max(1, limits.cells // width) + 1
-        counts = [np.minimum(chunk.parts[:, END] - chunk.parts[:, BEGIN], most_rows) for chunk in chunks]
-        rows = [ranges(chunk.parts[:, BEGIN], own) for chunk, own in zip(chunks, counts, strict=True)]
-        times = np.concatenate([each.source.times(each.number)[own] for each, own in zip(chunks, rows, strict=True)])
-        devices, times, targets = _merged(self.in_request[parts[:, DEVICE]], np.concatenate(counts), times)
-        count, end = self._cut(devices, times, end, limits.cells)
-        devices, times = devices[:count], times[:count]
-        chosen = self.columns.of_devices(devices[last_of_equal(devices)])
+        counts = np.minimum(parts[:, END] - parts[:, BEGIN], most_rows + 1)
+        chunks = list(self.reader.chunks(parts))
+        of_chunks = [slice(*each) for each in pairwise(accumulate([len(each.parts) for each in chunks], initial=0))]
+        sources = [_selection(parts[own, BEGIN], counts[own]) for own in of_chunks]
+        times = np.concatenate([each.source.times(each.number)[own] for each, own in zip(chunks, sources, strict=True)])
+        rows, targets = _merged(devices, counts, times, of_chunks, len(self.scan.devices))
+        # Rows from `end` on may have more values in row ranges that were not chosen.
+        count = len(rows.times) if end is None else rows.count_before(end)
+        if count > most_rows:
+            count = most_rows
+            end = rows.position_of(count)
+        rows = rows.first(count)
+        chosen = self.columns.of_devices(np.flatnonzero(rows.counts))
         builder = _PageBuilder([*dict.fromkeys([*chosen, *self.columns.tested])], count)
-        for chunk, own, own_targets in zip(chunks, rows, np.split(targets, np.cumsum([*map(len, rows)])), strict=False):
+        for chunk, source, target in zip(chunks, sources, targets, strict=True):
             self.check()
-            self._copy(chunk, own[own_targets < count], own_targets[own_targets < count], builder)
+            if (copied := _within_page(source, target, count)) is not None:
+                self._copy(chunk, *copied, builder)
             if (fitting := builder.keep_fitting(limits.text_bytes)) < count:
                 count = fitting
-                end = Position(int(devices[count]), int(times[count]))
-                devices, times = devices[:count], times[:count]
-                chosen = self.columns.of_devices(devices[last_of_equal(devices)])
+                end = rows.position_of(count)
+                rows = rows.first(count)
+                chosen = self.columns.of_devices(np.flatnonzero(rows.counts))
         if self.columns.filter is not None:
             builder.keep_passing(self.columns.filter)
-        return devices[builder.exists], times[builder.exists], builder.columns(chosen), end
+        existing = None if builder.exists.all() else np.flatnonzero(builder.exists)
+        return rows if existing is None else rows.take(existing), builder.columns(chosen, existing), end
 
-    def _cut(
-        self, devices: Positions, times: Times, end: Position | None, most_cells: int
-    ) -> tuple[int, Position | None]:
-        """Return how many of the merged rows go into the page, and where the next page begins.
-
-        Rows from `end` on are left out, because they may have more values in row ranges that were not chosen.
-        """
-        count = len(times)
-        if end is not None:
-            count = int(np.count_nonzero((devices < end.device) | (times < end.time)))
-        most = max(1, most_cells // int(self.columns.widths[devices[-1]]))
-        if count <= most:
-            return count, end
-        return most, Position(int(devices[most]), int(times[most]))
-
-    def _copy(self, chunk: Chunk, rows: Positions, targets: Positions, builder: _PageBuilder) -> None:
+    def _copy(self, chunk: Chunk, source: _Selection, target: _Selection, builder: _PageBuilder) -> None:
         """Copy some rows of a chunk to their rows in the page."""
-        if not len(rows):
-            return
         keys = self._keys_in(chunk, builder)
-        source, target = _as_slice(rows), _as_slice(targets)
         for key, column in zip(keys, visible_columns(self.reader, chunk, keys), strict=True):
-            if column is None:
-                continue
-            chosen = column.where(source)
-            if chosen.valid is None:
-                builder.put(key, target, chosen)
-            else:
-                builder.put(key, targets[chosen.valid], chosen.where(chosen.valid))
+            if column is not None:
+                own = column.slice(source.start, source.stop) if isinstance(source, slice) else column.where(source)
+                filled, cells = own.filled()
+                builder.put(key, target if filled is None else _some_of(target, filled), cells)
         if self.scan.rows is not RowChoice.WITH_VALUES and self.columns.filter is None:
             exists = existing_rows(self.reader, chunk, self.columns.row_rule)
-            builder.exists[target if exists is None else targets[exists[source]]] = True
+            builder.exists[target if exists is None else _some_of(target, np.flatnonzero(exists[source]))] = True
 
     def _keys_in(self, chunk: Chunk, builder: _PageBuilder) -> list[ColumnKey]:
         """The columns of the page that a chunk may have values for."""
@@ -317,13 +343,13 @@ class _PageBuilder:
         self._texts = {key: TextCollector(count) for key in keys if key[1] is DataType.TEXT}
         self._valid = {key: np.zeros(count, np.bool_) for key in keys}
         self.exists = np.zeros(count, np.bool_)
-        self._text_sizes = np.zeros(count, np.int64)
+        self._text_sizes = np.zeros(count if self._texts else 0, np.int64)
         self._text_bytes = 0
 
     def has(self, key: ColumnKey) -> bool:
         return key in self._valid
 
-    def put(self, key: ColumnKey, rows: Positions | slice, cells: Column) -> None:
+    def put(self, key: ColumnKey, rows: _Selection, cells: Column) -> None:
         """Set the values of some rows in one column. Each of the `cells` must have a value."""
         self._valid[key][rows] = True
         self.exists[rows] = True
@@ -356,48 +382,75 @@ class _PageBuilder:
         tested = {key: self._column(key, slice(None)) for key in row_filter.keys}
         self.exists = row_filter.holds(tested, len(self.exists))
 
-    def columns(self, keys: Sequence[ColumnKey]) -> dict[ColumnKey, Column]:
-        """Return these columns with only the rows that exist."""
-        rows = slice(None) if self.exists.all() else self.exists
-        return {key: self._column(key, rows) for key in keys}
+    def columns(self, keys: Sequence[ColumnKey], rows: Positions | None) -> dict[ColumnKey, Column]:
+        """Return these columns with the rows at some positions, or with all rows."""
+        return {key: self._column(key, slice(None) if rows is None else rows) for key in keys}
 
-    def _column(self, key: ColumnKey, rows: Mask | slice) -> Column:
+    def _column(self, key: ColumnKey, rows: _Selection) -> Column:
         has_value = self._valid[key][rows]
         valid = None if has_value.all() else has_value
         return Column(self._numbers[key][rows], valid) if key in self._numbers else self._texts[key].column(rows, valid)
 
 
-def _merged(of_parts: Positions, counts: Positions, times: Times) -> tuple[Positions, Times, Positions]:
+def _merged(
+    of_parts: Positions, counts: Positions, times: Times, of_chunks: Sequence[slice], device_count: int
+) -> tuple[_PageRows, list[_Selection]]:
     """Merge the rows of several row ranges (parts) by device and timestamp.
 
-    Returns the device and the timestamp of each distinct row, sorted, and for each given row its position among them.
-    `of_parts` has the device of each range, and `counts` its number of rows, which is at least one.
+    Returns the distinct rows, and for each chunk the positions of its rows among them. `of_parts` has the device of
+    each range, `counts` its number of rows, which is at least one, and `of_chunks` the ranges of each chunk.
     """
     ends = counts.cumsum()
-    firsts, lasts = times[ends - counts], times[ends - 1]
-    order = np.lexsort((firsts, of_parts))
+    begins = ends - counts
+    order = np.lexsort((times[begins], of_parts))
     earlier, later = order[:-1], order[1:]
-    if ((of_parts[earlier] != of_parts[later]) | (lasts[earlier] < firsts[later])).all():
+    if ((of_parts[earlier] != of_parts[later]) | (times[ends[earlier] - 1] < times[begins[later]])).all():
         # The parts of a device mostly follow each other in time. Then only they must be sorted, and not their rows.
-        begins = np.empty_like(counts)
-        begins[order] = counts[order].cumsum() - counts[order]
-        targets = ranges(begins, counts)
-        sorted_times = np.empty_like(times)
-        sorted_times[targets] = times
-        return of_parts[order].repeat(counts[order]), sorted_times, targets
+        sorted_ends = counts[order].cumsum()
+        targets = np.empty_like(counts)
+        targets[order] = sorted_ends - counts[order]
+        if (earlier > later).any():
+            times = times[ranges(begins[order], counts[order])]
+        device_ends = np.append(0, sorted_ends)[of_parts[order].searchsorted(np.arange(device_count), "right")]
+        return _PageRows(device_ends, times), [_selection(targets[own], counts[own]) for own in of_chunks]
     devices = of_parts.repeat(counts)
     order = np.lexsort((times, devices))
     devices, times = devices[order], times[order]
     is_new = np.append(True, (devices[1:] != devices[:-1]) | (times[1:] != times[:-1]))
     targets = np.empty(len(order), np.int64)
     targets[order] = is_new.cumsum() - 1
-    return devices[is_new], times[is_new], targets
+    rows = _PageRows(devices[is_new].searchsorted(np.arange(device_count), "right"), times[is_new])
+    return rows, [_as_selection(targets[begins[own.start] : ends[own.stop - 1]]) for own in of_chunks]
 
 
-def _as_slice(positions: Positions) -> Positions | slice:
-    """Return a slice if the positions are consecutive, else the positions. A slice copies several times as fast."""
-    is_run = (np.diff(positions) == 1).all()
-    return slice(int(positions[0]), int(positions[-1]) + 1) if is_run else positions
+def _selection(begins: Positions, counts: Positions) -> _Selection:
+    """Return the rows of some ranges, each of which has a begin and a count."""
+    if len(begins) == 1 or (begins[1:] == begins[:-1] + counts[:-1]).all():
+        return slice(begins.item(0), begins.item(-1) + counts.item(-1))
+    return ranges(begins, counts)
+
+
+def _as_selection(rows: Positions) -> _Selection:
+    return slice(rows.item(0), rows.item(-1) + 1) if (np.diff(rows) == 1).all() else rows
+
+
+def _some_of(rows: _Selection, places: Positions) -> Positions:
+    """Return the items at some `places` of a selection."""
+    return places + rows.start if isinstance(rows, slice) else rows[places]
+
+
+def _within_page(source: _Selection, target: _Selection, count: int) -> tuple[_Selection, _Selection] | None:
+    """Leave out the rows of `source` whose `target` is not among the `count` rows of a page. None if no row is left."""
+    if not isinstance(target, slice):
+        (kept,) = (target < count).nonzero()
+        if len(kept) == len(target):
+            return source, target
+        return (_as_selection(_some_of(source, kept)), target[kept]) if len(kept) else None
+    length = min(target.stop, count) - target.start
+    if length <= 0:
+        return None
+    own = slice(source.start, source.start + length) if isinstance(source, slice) else source[:length]
+    return own, slice(target.start, target.start + length)
 
 
 def empty_page(devices: int) -> DevicePage:

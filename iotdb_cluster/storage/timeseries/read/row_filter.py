@@ -8,7 +8,7 @@ device's rows in a row group or memory block. Parts *share a row* if they have c
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from functools import reduce
+from functools import partial, reduce
 from operator import and_
 from typing import NamedTuple
 
@@ -18,7 +18,7 @@ from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.filters import compare_column, may_compare
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import NUMBERS
+from iotdb_cluster.storage.columns.values import NUMBERS, Values
 from iotdb_cluster.storage.timeseries.read.chunks import (
     BEGIN,
     CHUNK,
@@ -33,6 +33,7 @@ from iotdb_cluster.storage.timeseries.read.chunks import (
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.overlaps import overlaps_any
 from iotdb_cluster.storage.timeseries.read.visible_cells import visible_columns
+from iotdb_cluster.storage.timeseries.summaries.silence import MayMatch
 from iotdb_cluster.types.devices import Condition, MeasurementTest
 from iotdb_cluster.types.schema import DataType
 
@@ -73,6 +74,16 @@ class RowFilter:
         ]
         self.keys = sorted({key for tests in self._terms for key, _ in tests})
         """The columns that are tested."""
+        self._compared = {key for tests in self._terms for key, test in tests if test.op is not None}
+
+    def required(self) -> tuple[list[ColumnKey], MayMatch | None]:
+        """Return columns in one of which each passing row has a value, and a test of that value, if there is one."""
+        of_one_column = [tests for tests in self._terms if len({key for key, _ in tests}) == 1]
+        comparing = [tests for tests in of_one_column if all(test.op is not None for _, test in tests)]
+        if not comparing:
+            return sorted({key for key, _ in min(self._terms, key=len)}), None
+        key = comparing[0][0].key
+        return [key], partial(_may_all_hold, [tests for tests in comparing if tests[0].key == key])
 
     def holds(self, columns: Mapping[ColumnKey, Column], row_count: int) -> Mask:
         """Return a mask of the rows that pass the condition. A missing column counts as having no values."""
@@ -119,15 +130,17 @@ class RowFilter:
         return kept
 
     def _judge(self, file: FileSource, parts: Positions) -> _Verdicts:
-        bounds = {key: file.bounds(parts, key) for key in self.keys}
+        bounds = {key: file.bounds(parts, key) for key in self._compared}
         may_hold, is_unknown = np.zeros((2, len(self._terms), len(parts)), np.bool_)
         for term, tests in enumerate(self._terms):
             for key, test in tests:
+                if test.op is None:
+                    if not may_hold[term].all():
+                        may_hold[term] |= file.has_values(parts, key)
+                    continue
                 own = bounds[key]
                 is_unknown[term] |= own.is_unknown
-                if test.op is None:
-                    may_hold[term, own.places] = True
-                elif len(own.places):
+                if len(own.places):
                     may_hold[term, own.places] |= may_compare(test.op, own.least, own.greatest, key[1], test.constant)
         return _Verdicts(may_hold | is_unknown, is_unknown)
 
@@ -194,6 +207,16 @@ def _keys_of(test: MeasurementTest) -> list[ColumnKey]:
     """
     data_types = DataType if test.op is None else _COMPARABLE_TYPES[type(test.constant)]
     return [(test.measurement, data_type) for data_type in data_types]
+
+
+def _may_all_hold(terms: Sequence[Sequence[_ColumnTest]], least: Values, greatest: Values) -> Mask:
+    """Tell for each range of one column's values whether each AND-term may hold for a value in it."""
+    may_hold = np.zeros((len(terms), len(least)), np.bool_)
+    for term, tests in enumerate(terms):
+        for key, test in tests:
+            assert test.op is not None, "the terms only compare"
+            may_hold[term] |= may_compare(test.op, least, greatest, key[1], test.constant)
+    return np.asarray(may_hold.all(axis=0))
 
 
 def _any_holds(tests: Sequence[_ColumnTest], columns: Mapping[ColumnKey, Column], row_count: int) -> Mask:

@@ -4,6 +4,7 @@ The terms *chunk* and *part* are explained in `chunks.py`.
 """
 
 from collections.abc import Callable, Iterator
+from functools import partial
 
 import numpy as np
 
@@ -49,9 +50,8 @@ class RowSearch:
         if limit.count > SCAN_MAX_LIMIT:
             return self._first, self._last
         ranking = _Ranking(limit)
-        for batch in self._reader.growing_batches(
-            self._first, self._last, self._reader.rows_of, newest_first=limit.is_newest
-        ):
+        wanted = partial(self._pages.wanted_series, len(self._pages.scan.devices))
+        for batch in self._reader.growing_batches(self._first, self._last, wanted, newest_first=limit.is_newest):
             self._pages.check()
             parts = self._reader.parts(*batch)
             ranking.expect(self._certain(parts)[:, LAST if limit.is_newest else FIRST])

@@ -3,8 +3,9 @@
 A device's *kind* is its set of measurements and types, which many devices usually share.
 """
 
-from collections.abc import Sequence
-from functools import cached_property
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import cached_property, partial
+from itertools import chain
 
 import numpy as np
 
@@ -16,7 +17,7 @@ from iotdb_cluster.storage.timeseries.read.row_filter import RowFilter
 from iotdb_cluster.storage.timeseries.read.visible_cells import RowRule
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.types.devices import DeviceScan
-from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.schema import DataType, Measurement
 
 _CELLS_OF_A_TEXT = 8
 """The number of cells that a string counts as, because its length is unknown before it is read."""
@@ -33,19 +34,18 @@ class ScanColumns:
     def __init__(self, scan: DeviceScan, schema: DeviceKinds) -> None:
         self._devices = scan.devices
         self.kind_of = schema.kind_of
-        self.chosen: list[list[ColumnKey]] = []
+        self._keys_of = partial(_keys_by_kind, schema.kinds, scan.readable)
+        self.chosen = self._keys_of(scan.measurements)
         """For each kind of device (set of measurements and types), the columns that the scan returns."""
-        self.readable: list[list[ColumnKey]] = []
-        readable: dict[ColumnKey, None] = {}  # The order of a set would take far longer to sort.
-        for kind in schema.kinds:
-            keys = [(name, each.data_type) for name, each in kind.items()]
-            keys = [key for key in keys if scan.readable is None or key[0] in scan.readable]
-            readable.update(dict.fromkeys(keys))
-            self.readable.append(keys)
-            self.chosen.append([key for key in keys if scan.measurements is None or key[0] in scan.measurements])
-        self.row_rule = RowRule(sorted(readable), are_all=scan.readable is None)
-        self.filter = RowFilter(scan.condition, self.row_rule.keys) if scan.condition else None
+        self.row_rule = RowRule(partial(_all_keys, self._keys_of, None), are_all=scan.readable is None)
+        tested = frozenset(test.measurement for tests in scan.condition for test in tests)
+        self.filter = RowFilter(scan.condition, _all_keys(self._keys_of, tested)) if scan.condition else None
         self.tested = [] if self.filter is None else self.filter.keys
+
+    @cached_property
+    def readable(self) -> list[list[ColumnKey]]:
+        """For each kind of device, the columns that the user may read."""
+        return self._keys_of(None)
 
     @cached_property
     def widths(self) -> Positions:
@@ -100,5 +100,32 @@ class ScanColumns:
 
     def key_set_of(self, devices: Positions) -> set[ColumnKey]:
         """Return the columns of `of_devices` as a set."""
+        if len(self.chosen) == 1 and len(devices):
+            return set(self.chosen[0])
         kinds = np.flatnonzero(np.bincount(self.kind_of[devices]))
         return set[ColumnKey]().union(*map(self.chosen.__getitem__, kinds.tolist()))
+
+
+def _keys_by_kind(
+    kinds: Sequence[Mapping[str, Measurement]], readable: frozenset[str] | None, wanted: frozenset[str] | None
+) -> list[list[ColumnKey]]:
+    """Return the columns of each kind of device whose measurements are readable and wanted. None stands for all."""
+    names = readable if wanted is None else wanted if readable is None else wanted & readable
+    of_kinds = []
+    for kind in kinds:
+        own: Iterable[str] = kind
+        if names is not None and len(names) < len(kind):
+            # One tag of a device with thousands must not cost a look at all of them.
+            own = sorted(filter(kind.__contains__, names))
+        elif names is not None:
+            own = filter(names.__contains__, kind)
+        of_kinds.append([(name, kind[name].data_type) for name in own])
+    return of_kinds
+
+
+def _all_keys(
+    keys_of: Callable[[frozenset[str] | None], list[list[ColumnKey]]], wanted: frozenset[str] | None
+) -> list[ColumnKey]:
+    """Return the sorted columns that any kind of device has for the `wanted` measurements."""
+    # The order of a set would take far longer to sort.
+    return sorted(dict.fromkeys(chain.from_iterable(keys_of(wanted))))

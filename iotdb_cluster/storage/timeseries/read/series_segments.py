@@ -5,10 +5,12 @@ A *segment* is the series' points in a time range of one row group or one memtab
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
 from heapq import heappop, heappush
 from math import inf
 from operator import itemgetter
 
+from iotdb_cluster.storage.columns.filters import may_match
 from iotdb_cluster.storage.columns.frames import Points
 from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.columns.values import Value
@@ -136,7 +138,7 @@ def file_batches_of(
 
     timeline = Timeline(view.database, view.files, view.summaries, [view.device])
     timeline.choose_measurements([view.measurement])
-    wanted = WantedPoints(series, values)
+    wanted = WantedPoints(series, None if values is None else partial(may_match, values, data_type=view.data_type))
     return timeline.walk(first, last, wanted, newest_first=newest_first, first_files=_FIRST_FILES)
 
 

@@ -1,7 +1,8 @@
 """The cells of a chunk (a row group or memory block) that a reader sees: those neither deleted nor overwritten."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 
 import numpy as np
 
@@ -12,17 +13,22 @@ from iotdb_cluster.storage.timeseries.read.chunks import Chunk
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class RowRule:
     """The rule that says which rows exist for a scan: those with a value in one of the columns `keys`."""
 
-    keys: Sequence[ColumnKey]
+    find_keys: Callable[[], Sequence[ColumnKey]]
     are_all: bool
     """True if `keys` are all series of the devices.
 
     Each stored row has a value, so columns then need to be read only where deletions of single series may have left a
     row empty.
     """
+
+    @cached_property
+    def keys(self) -> Sequence[ColumnKey]:
+        """The columns, which are listed on first use, because a device may have thousands and most scans need none."""
+        return self.find_keys()
 
 
 def visible_columns(

@@ -11,18 +11,20 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.filters import may_match
+from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
 from iotdb_cluster.storage.columns.series_table import SeriesTable
-from iotdb_cluster.storage.columns.values import NATIVE
+from iotdb_cluster.storage.columns.values import NATIVE, Values
 from iotdb_cluster.storage.timeseries.summaries.format import as_values, digest_of
 from iotdb_cluster.storage.timeseries.summaries.summary import Summary, SummaryUnusable
-from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.schema import DataType
 
 _REMEMBERED_SEARCHES = 4_096
 _BOUNDS = ("least", "greatest")
+
+MayMatch = Callable[[Values, Values], Mask]
+"""A function that tells, for ranges given by their least and greatest values, whether a value in each may be wanted."""
 
 
 class SummarizedSpan(NamedTuple):
@@ -41,11 +43,8 @@ class WantedPoints(NamedTuple):
 
     They are computed on demand, because most readers finish before the search needs them.
     """
-    values: Filter | None = None
-    """An optional filter on values, already checked against the type, for a reader of one series.
-
-    The reader needs only the points that may match it.
-    """
+    values: MayMatch | None = None
+    """An optional test of values, if all series have the same column. The reader needs only points that may pass."""
 
 
 class SilenceSearch:
@@ -80,7 +79,7 @@ class SilenceSearch:
         return first
 
     def _first_in(
-        self, span: SummarizedSpan, series: SeriesTable, numbers: Positions, values: Filter | None
+        self, span: SummarizedSpan, series: SeriesTable, numbers: Positions, values: MayMatch | None
     ) -> int | None:
         """Return the first time in `span` at which a series may have a point that matches `values`, or None.
 
@@ -129,13 +128,13 @@ def _can_test_values(summary: Summary, numbers: Positions, key: ColumnKey) -> bo
     summary lacks. Nor is it so for strings, or if the series is stored with another type.
     """
     stored = summary.series()
-    keys = [stored.keys[at] for at in stored.key_positions(numbers).tolist()]
-    return summary.index.counts_rows and keys == [key] and key[1] is not DataType.TEXT
+    keys = {stored.keys[at] for at in stored.key_positions(numbers).tolist()}
+    return summary.index.counts_rows and keys == {key} and key[1] is not DataType.TEXT
 
 
-def _matching(runs: RunStatistics, values: Filter, data_type: DataType) -> RunStatistics:
+def _matching(runs: RunStatistics, values: MayMatch, data_type: DataType) -> RunStatistics:
     least, greatest = (as_values(runs.partials[name], NATIVE[data_type]) for name in _BOUNDS)
-    return runs.where(may_match(values, least, greatest, data_type))
+    return runs.where(values(least, greatest))
 
 
 def _digest_of_table(series: SeriesTable) -> bytes:
