@@ -1,6 +1,6 @@
 """The result of a query: its columns, and its rows in pages."""
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 import numpy as np
@@ -28,16 +28,13 @@ class Answer:
     pages: tuple[Pages, ...]
     has_time: bool = True
     aligned: bool = True
-    on_close: Callable[[], None] | None = None
     warnings: Sequence[str] = ()
     """Warnings for the user about the query. Reading a later page may add more."""
 
     def close(self) -> None:
-        """Free all memory and files, also on other nodes."""
+        """Free all memory."""
         for pages in self.pages:
             pages.close()
-        if self.on_close is not None:
-            self.on_close()
 
 
 def table_answer(

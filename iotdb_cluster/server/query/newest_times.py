@@ -1,7 +1,6 @@
 """Reads the times of the newest points of series, by which the guards against wrong time units decide."""
 
 from collections.abc import Callable, Sequence
-from contextlib import closing
 from itertools import batched
 
 from iotdb_cluster.errors import SlotMoving, TypeChanged
@@ -35,17 +34,17 @@ async def newest_times(
         matches = await catalog.matching(patterns, rules)
         distinct = {series.path: series for found in matches.values() for series in found}
         times: dict[str, int] = {}
-        with closing(Sources(catalog.finder)) as sources:
-            for some in batched(distinct.values(), _SERIES_AT_ONCE, strict=False):
-                try:
-                    found = await aggregate_once(sources, AggregatePlan.of_each(some, Function.MAX_TIME), None, Grid(1))
-                except TypeChanged as change:
-                    raise SlotMoving(change.message) from change
-                cells = [(series.path, found[at].together, found[at].number) for at, series in enumerate(some)]
-                latest = {path: int(each.max_time[at]) for path, each, at in cells if each.count[at]}
-                times |= latest
-                if any(map(is_enough, latest.values())):
-                    break
+        sources = Sources(catalog.finder)
+        for some in batched(distinct.values(), _SERIES_AT_ONCE, strict=False):
+            try:
+                found = await aggregate_once(sources, AggregatePlan.of_each(some, Function.MAX_TIME), None, Grid(1))
+            except TypeChanged as change:
+                raise SlotMoving(change.message) from change
+            cells = [(series.path, found[at].together, found[at].number) for at, series in enumerate(some)]
+            latest = {path: int(each.max_time[at]) for path, each, at in cells if each.count[at]}
+            times |= latest
+            if any(map(is_enough, latest.values())):
+                break
         return times
 
     return await node.group_client.retry_while_moving(attempt, node.context.write_deadline())

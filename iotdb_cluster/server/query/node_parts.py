@@ -1,8 +1,7 @@
 """The components of this node that queries and requests use."""
 
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
-from itertools import count
 
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.readers import Readers
@@ -44,8 +43,6 @@ class NodeParts:
     confirmations: Confirmations
     examiner: ClusterExaminer
     caches: QueryCaches = field(default_factory=QueryCaches)
-    remote_query_ids: Iterator[int] = field(default_factory=lambda: count(1))
-    """A source of ids for the readers that this node opens on other nodes."""
 
     @property
     def precision(self) -> Precision:

@@ -12,17 +12,12 @@ import numpy as np
 
 from iotdb_cluster.protocol.payloads.scalars import VALUE_CLASSES
 from iotdb_cluster.server.query.rows import Rows
-from iotdb_cluster.storage.columns.filters import fulfilled, time_bounds
+from iotdb_cluster.storage.columns.filters import fulfilled
 from iotdb_cluster.storage.columns.frames import Mask, Points
 from iotdb_cluster.storage.columns.values import Value
-from iotdb_cluster.types import filters
-from iotdb_cluster.types.filters import Compare, CompareOp, Filter, FilterKind, Scalar, ValueClass
+from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.helpers.frozen import value
-from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
-
-MAX_PUSHED_DEPTH = 60
-"""The maximum depth of a filter that is pushed down. Other nodes accept a depth of 64."""
 
 
 @value
@@ -105,29 +100,6 @@ def tested_positions(condition: Predicate | None) -> set[int]:
     return set()
 
 
-class PointFilters:
-    """The filters for the points of each column, derived from a condition on whole rows.
-
-    If the condition is true for a row, each point of that row passes the filter of its column. So points that fail can
-    be skipped while a series is read. Skipping them never makes the condition true for another row.
-    """
-
-    def __init__(self, condition: Predicate | None) -> None:
-        self._condition = condition
-        self._filters = {} if condition is None else _filters(condition)
-
-    def of(self, position: int) -> Filter | None:
-        """Return the filter of the column at `position`. None if every point may be needed."""
-        found = self._filters.get(position) or self._filters.get(None)
-        return found if found is None or _depth(found) <= MAX_PUSHED_DEPTH else _within(*time_bounds(found))
-
-    def are_enough(self, columns: int) -> bool:
-        """Tell whether the filters of `columns` columns test the whole condition, so that rows need no other test."""
-        if columns > 1 and tested_positions(self._condition):
-            return False
-        return all(_depth(each) <= MAX_PUSHED_DEPTH for each in self._filters.values())
-
-
 def with_positions(condition: Predicate | None, positions: Sequence[int]) -> Predicate | None:
     """Return the part of a condition that needs only the columns at `positions`.
 
@@ -151,44 +123,3 @@ def time_range(first: int, last: int, condition: Predicate | None = None) -> Pre
     """Build a condition that is true from `first` to `last` inclusive, wherever `condition` is also true."""
     bounds = (time_test(CompareOp.GTEQ, first), time_test(CompareOp.LTEQ, last))
     return AllOf(bounds if condition is None else (*bounds, condition))
-
-
-def _within(first: int, last: int) -> Filter:
-    return filters.And(time_test(CompareOp.GTEQ, first).test, time_test(CompareOp.LTEQ, last).test)
-
-
-def _filters(condition: Predicate) -> dict[int | None, Filter]:
-    """Return the filters of the tested columns by position. The key None stands for all other columns."""
-    match condition:
-        case TimeTest(test):
-            return {None: test}
-        case ValueTest(position, _, test):
-            return {position: test}
-        case Never():
-            return {None: _within(GREATEST_TIME, LEAST_TIME)}
-    terms = [_filters(term) for term in condition.terms]
-    for_others = [term for term in terms if None in term]
-    parts: dict[int | None, list[Filter]] = {}
-    for term in terms:
-        for key, found in term.items():
-            parts.setdefault(key, []).append(found)
-    for key, own in parts.items():
-        own += [term[None] for term in for_others if key not in term]
-    if isinstance(condition, AllOf):
-        return {key: _balanced(filters.And, own) for key, own in parts.items()}
-    return {key: _balanced(filters.Or, own) for key, own in parts.items() if len(own) == len(terms)}
-
-
-def _balanced(join: type[filters.And | filters.Or], parts: Sequence[Filter]) -> Filter:
-    """Join filters with AND or OR in a balanced binary tree.
-
-    Functions that process filters are recursive, so depth matters.
-    """
-    if len(parts) == 1:
-        return parts[0]
-    middle = len(parts) // 2
-    return join(_balanced(join, parts[:middle]), _balanced(join, parts[middle:]))
-
-
-def _depth(filter: Filter) -> int:
-    return 1 + max(_depth(filter.left), _depth(filter.right)) if isinstance(filter, filters.And | filters.Or) else 1

@@ -8,10 +8,8 @@ from operator import attrgetter
 
 import numpy as np
 
-from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.server.query.rows import DataTypes, Rows, scattered
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.values import PACKED, PACKED_TIME, Values, native, unpacked_column
+from iotdb_cluster.server.query.rows import DataTypes, Rows
+from iotdb_cluster.storage.columns.values import PACKED, PACKED_TIME, Values
 from iotdb_cluster.types.helpers.bits import every_bit
 from iotdb_cluster.types.schema import DataType
 
@@ -61,28 +59,6 @@ def _is_matrix(rows: Rows, data_types: DataTypes) -> bool:
         and data_types[0] is not DataType.TEXT
         and not [column for column in rows.columns if column.valid is not None]
     )
-
-
-def unpacked_rows(packed: PackedRows, data_types: DataTypes) -> Rows:
-    """Unpack rows. Raises `MalformedInput` if times do not ascend or columns have another length."""
-    times = native(unpacked_column(packed.time, DataType.INT64, len(packed.time) // 8, "times"), DataType.INT64)
-    if (times[1:] <= times[:-1]).any():
-        raise MalformedInput("rows: times that do not ascend")
-    if not len(data_types) == len(packed.values) == len(packed.bitmaps):
-        raise MalformedInput(f"rows: {len(packed.values)} columns and {len(packed.bitmaps)} bitmaps")
-    count = len(times)
-    every = every_bit(count)
-    columns: list[Column] = []
-    for data_type, values, bitmap in zip(data_types, packed.values, packed.bitmaps, strict=True):
-        if bitmap == every:
-            columns.append(Column(native(unpacked_column(values, data_type, count, "rows"), data_type)))
-            continue
-        if len(bitmap) != len(every):
-            raise MalformedInput(f"rows: a bitmap of {len(bitmap)} bytes for {count} rows")
-        valid = np.unpackbits(np.frombuffer(bitmap, np.uint8), count=count).astype(np.bool_)
-        present = unpacked_column(values, data_type, int(np.count_nonzero(valid)), "rows")
-        columns.append(scattered(Column(native(present, data_type)), valid, count, data_type))
-    return Rows(times, tuple(columns))
 
 
 def packed_column(rows: Rows, data_type: DataType) -> tuple[bytes, bytes]:

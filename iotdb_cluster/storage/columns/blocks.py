@@ -154,7 +154,7 @@ class DeviceRows:
         """Return False only if no row has a value in one of these measurements."""
         if isinstance(self.columns, SparseColumns):
             return any(cells.has_name(name) for cells in self.columns.cells.values() for name in measurements)
-        return any(name in measurements for name, _ in self.columns)
+        return not measurements.isdisjoint(map(itemgetter(0), self.columns))
 
     def of_measurements(self, measurements: AbstractSet[str]) -> DeviceRows:
         """The same rows with only the columns of these measurements, in whatever types they have."""

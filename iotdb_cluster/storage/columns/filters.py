@@ -77,21 +77,6 @@ def fulfilled(condition: Filter, points: Points, data_type: DataType) -> Mask:
             assert_never(condition)
 
 
-def may_match(
-    condition: Filter, least: Values, greatest: Values, data_type: DataType, *, negated: bool = False
-) -> Mask:
-    """Tell for each range from `least` to `greatest` whether a value in it may match a checked filter."""
-    match condition:
-        case Not(inner):
-            return may_match(inner, least, greatest, data_type, negated=not negated)
-        case And(left, right) | Or(left, right):
-            one, other = (may_match(each, least, greatest, data_type, negated=negated) for each in (left, right))
-            return one & other if _needs_both(condition, negated=negated) else one | other
-        case Compare(op, FilterKind.VALUE, constant):
-            return may_compare(_OPPOSITE[op] if negated else op, least, greatest, data_type, constant.value)
-    return np.ones(len(least), np.bool_)
-
-
 def may_compare(op: CompareOp, least: Values, greatest: Values, data_type: DataType, constant: Any) -> Mask:
     """Tell for each range from `least` to `greatest` whether `compare` may be true for a value in it."""
     if op is CompareOp.EQ:
@@ -111,17 +96,6 @@ def time_bounds(condition: Filter | None) -> tuple[int, int]:
     if first > GREATEST_TIME or last < LEAST_TIME:
         return GREATEST_TIME, LEAST_TIME
     return max(first, LEAST_TIME), min(last, GREATEST_TIME)
-
-
-def is_time_range(condition: Filter) -> bool:
-    """True only if the filter matches every point within its `time_bounds`. Any OR or NOT gives False."""
-    match condition:
-        case And(left, right):
-            return is_time_range(left) and is_time_range(right)
-        case Compare(op, FilterKind.TIME, constant):
-            # `time_bounds` is always exact for integers.
-            return op is not CompareOp.NEQ and isinstance(constant.value, int)
-    return False
 
 
 def _needs_both(condition: And | Or, *, negated: bool) -> bool:

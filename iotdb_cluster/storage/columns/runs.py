@@ -68,6 +68,8 @@ def joined_runs(found: Sequence[RunStatistics]) -> RunStatistics:
 
 def equal_numbers(numbers: Positions) -> Iterator[tuple[int, Positions]]:
     """Each different number, with the ascending positions at which it occurs."""
+    if len(numbers) == 1:
+        return iter([(numbers.item(0), np.zeros(1, np.intp))])
     order = np.argsort(numbers, kind="stable")
     different, begins = np.unique(numbers[order], return_index=True)
     return zip(different.tolist(), np.split(order, begins[1:]), strict=False)

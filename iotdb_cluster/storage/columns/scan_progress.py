@@ -36,7 +36,7 @@ class ScanProgress:
         self._scan = scan
         self._devices = np.fromiter(scan.devices, object, len(scan.devices))
         self._groups = None if scan.aggregation is None else np.array(scan.aggregation.groups, np.int64)
-        order = np.arange(len(scan.devices)) if self._groups is None else np.argsort(self._groups, kind="stable")
+        order = np.arange(len(scan.devices)) if self._groups is None else self._groups.argsort(kind="stable")
         self._remainders = [_Remainder(order, scan.first)] if len(order) and scan.first <= scan.last else []
         """The devices that are still to be read, as a stack: the last item is read first."""
         self._offer = SCAN_MAX_DEVICES
@@ -64,6 +64,9 @@ class ScanProgress:
         """
         remainder = self._remainders[-1]
         read: Positions = remainder.positions[places]
+        if page.resume is None and len(places) == len(remainder.positions) and len(self._remainders) == 1:
+            self._remainders = []
+            return read
         # A page covers one region, so it may skip devices. These keep waiting.
         remainder.positions = np.delete(remainder.positions, places)
         if self._groups is None:

@@ -2,12 +2,12 @@
 
 import weakref
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import replace
 from itertools import chain
 
 from iotdb_cluster.storage.columns.filters import check_filter
-from iotdb_cluster.storage.columns.values import Value
+from iotdb_cluster.storage.columns.values import Value, python_value
 from iotdb_cluster.storage.timeseries.changed_ranges import ChangedRanges
 from iotdb_cluster.storage.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.storage.timeseries.memory.deletions import NOTHING_DELETED
@@ -16,23 +16,20 @@ from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.pins import Pin
-from iotdb_cluster.storage.timeseries.read.database import Database, SeriesView
+from iotdb_cluster.storage.timeseries.read.database import Database
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.device_scan import DeviceScanner
 from iotdb_cluster.storage.timeseries.read.extent import Extent, extent_of
-from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader, open_reader
-from iotdb_cluster.storage.timeseries.read.series_segments import last_in
+from iotdb_cluster.storage.timeseries.read.series_scan import SeriesScan, scan_of_series
 from iotdb_cluster.storage.timeseries.read.timeline import Timeline
 from iotdb_cluster.storage.timeseries.state import StoreState
 from iotdb_cluster.storage.timeseries.store_files import StoreFiles
 from iotdb_cluster.storage.timeseries.store_schema import StoreSchema
 from iotdb_cluster.storage.timeseries.summaries.directory import SummaryDirectory
 from iotdb_cluster.types.devices import DeviceScan
-from iotdb_cluster.types.filters import Filter
+from iotdb_cluster.types.filters import Compare, CompareOp, Filter, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.precision import LEAST_TIME
-from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.widening import check_not_widened
 
 _LISTED_FILES_MAX = 256
 """The approximate limit on the files whose indexes `devices_between` loads.
@@ -102,24 +99,20 @@ class StoreReads:
         found = self._state.databases.get(database) or Database(database)
         return found.files.bytes_by_bucket, found.frozen.points + found.active.points
 
-    def open_series(self, path: str, condition: Filter | None = None) -> SeriesReader:
-        """Open a reader for the current state of a series. For an unknown series, the reader is empty.
+    def open_series(self, path: str, condition: Filter | None = None) -> SeriesScan:
+        """Open a scan of the current state of a series. An unknown series has no points.
 
         Raise `ValueRefused` or `Unsupported` if the filter does not fit the type of the series.
         """
-        view = self._view(path)
-        if view is None:
+        while True:
+            widened, schema = self._schema.widened, self._schema.find(path)
             if condition is not None:
-                check_filter(condition, None)
-            return SeriesReader()
-        try:
-            if condition is not None:
-                check_filter(condition, view.data_type)
-            reader = open_reader(view, self._access, condition)
-        except BaseException:
-            self._files.unpin([view.files])
-            raise
-        return self._pinned(reader, [view.files])
+                check_filter(condition, None if schema is None else schema.data_type)
+            scan = SeriesScan(self.scanner(scan_of_series(path, condition), lambda: None), condition)
+            # A scanner looks at the points and at the schema at two moments. A widening between them would hide points.
+            if self._schema.widened is widened:
+                return scan
+            scan.close()
 
     def open_devices(self, devices: Collection[str]) -> list[DatabaseReader]:
         """Open one reader for each database that has some of these devices. Unknown devices are left out."""
@@ -181,7 +174,7 @@ class StoreReads:
         """Return a scanner for a scan whose devices lie in one database. `check` may stop it between two chunks."""
         return DeviceScanner(scan, self.open_devices, self._schema.known_series, check)
 
-    def _pinned[Reader: (SeriesReader, DatabaseReader)](self, reader: Reader, pins: Sequence[Pin]) -> Reader:
+    def _pinned(self, reader: DatabaseReader, pins: Sequence[Pin]) -> DatabaseReader:
         """Make the reader release these files when it is closed or garbage-collected, and return it."""
         # A reader that is garbage-collected without being closed must release its files, too. This can happen in any
         # thread at any line, even under the lock. So the finalizer only adds the files to a queue.
@@ -192,41 +185,16 @@ class StoreReads:
 
     def extent(self, path: str, first: int, last: int) -> Extent:
         """Estimate how much data must be read for a series between two times, both included."""
-        return self._look(path, lambda view: extent_of(view, self._access, first, last)) or Extent()
+        scan = replace(scan_of_series(path, None), first=first, last=last)
+        with self.scanner(scan, lambda: None).opened() as pages:
+            return Extent() if pages is None or not pages.columns.chosen[0] else extent_of(pages)
 
     def value_at(self, path: str, time: int) -> Value | None:
         """The value of a series at a time, or None. Columns are cached, so the next value nearby is fast."""
-        point = self._look(path, lambda view: last_in(view, self._access, time, time))
-        return None if point is None else point[1]
-
-    def last_point(self, path: str, data_type: DataType, first: int, last: int) -> tuple[int, Value] | None:
-        """The last point of a series between two times, both included. None if there is none of this type.
-
-        If the series was widened from `data_type` to another type, raise `TypeChanged` instead.
-        """
-
-        def find(view: SeriesView) -> tuple[int, Value] | None:
-            if view.data_type is data_type:
-                return last_in(view, self._access, first, last)
-            check_not_widened(path, data_type, view.data_type)
-            return None
-
-        return self._look(path, find)
-
-    def _view(self, path: str) -> SeriesView | None:
-        """Return the current view of a series, or None if it does not exist. The caller must unpin the view's files."""
-        view = self._state.view(path)
-        return None if view is None else replace(view, summaries=self._summaries)
-
-    def _look[Found](self, path: str, find: Callable[[SeriesView], Found]) -> Found | None:
-        """Call `find` with the current view of a series, and return its result, or None if there is no such series."""
-        view = self._view(path)
-        if view is None:
-            return None
-        try:
-            return find(view)
-        finally:
-            self._files.unpin([view.files])
+        at_time = Compare(CompareOp.EQ, FilterKind.TIME, Scalar(ValueClass.LONG, time))
+        with closing(self.open_series(path, at_time)) as scan:
+            _, values = scan.next_batch(1)
+        return python_value(values, 0) if len(values) else None
 
 
 def _union(sources: Iterable[Sequence[str]], too_many: int) -> set[str] | None:

@@ -10,9 +10,9 @@ from iotdb_cluster.cluster.datagroup.readers import Readers
 from iotdb_cluster.errors import Busy, RequestError
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.fragments.mirrored import OpenPoints, OpenSeries
-from iotdb_cluster.server.query.operators.reader_memory import ReaderMemory
-from iotdb_cluster.server.query.scan.sources import LocalRows
+from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.values import object_array
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.clocks import HandClock
@@ -22,21 +22,21 @@ IDLE_MS = 1_000
 
 
 class Source:
-    """Points as a store's reader gives them; counts how often it was closed."""
+    """A stream of points that counts how often it was closed."""
 
-    held_bytes = 0
+    data_types = (DataType.TEXT,)
 
     def __init__(self, values=(), entered=None, leave=None):
         self.values = list(values)
         self.closed = 0
         self._entered, self._leave = entered, leave
 
-    def next_batch(self, max_pairs, max_bytes):
+    async def next_rows(self):
         if self._entered is not None:
             self._entered.set()
             assert self._leave.wait(10)
-        taken, self.values = self.values[:max_pairs], self.values[max_pairs:]
-        return np.arange(len(taken)), object_array(taken)
+        taken, self.values = self.values[:10], self.values[10:]
+        return Rows(np.arange(len(taken)), (Column(object_array(taken)),))
 
     def close(self):
         self.closed += 1
@@ -44,8 +44,7 @@ class Source:
 
 def reader(source=None, *, group=GROUP, query_id=1):
     context = QueryContext(1, HandClock(), Settings(), None)
-    rows = LocalRows(DataType.TEXT, source or Source(), 10, ReaderMemory(context, 1))
-    return OpenPoints(group, REQUESTER, query_id, context, rows, None)
+    return OpenPoints(group, REQUESTER, query_id, context, source or Source(), None)
 
 
 @pytest.fixture

@@ -4,7 +4,6 @@ from collections.abc import Iterator
 
 import pytest
 
-from iotdb_cluster.server.query.plan import planner
 from iotdb_cluster.server.query.scan import series_runs
 from tests.nodes.current_client import CurrentSession, current_session
 from tests.nodes.recorded_sql import answer_of
@@ -49,7 +48,6 @@ def test_a_series_is_found_by_its_alias(mill: CurrentSession, statement: str, an
 
 @pytest.mark.parametrize("few_series", [1, 1_000], ids=["in runs", "as series"])
 def test_select_last_of_many_series_shows_their_aliases(mill: CurrentSession, monkeypatch, few_series: int) -> None:
-    monkeypatch.setattr(planner, "MANY_SERIES", 1)
     monkeypatch.setattr(series_runs, "FEW_SERIES", few_series)
     names = [name for _, name, _, _ in mill.rows("SELECT LAST speed FROM root.mill.*")]
     assert [b"root.mill.a.speed", b"root.mill.b.speed"] == sorted(names)

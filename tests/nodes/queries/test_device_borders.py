@@ -7,7 +7,7 @@ import pytest
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.server.query.scan.sources import Sources
+from iotdb_cluster.server.query.scan import row_scan
 from tests.nodes.asking import rows
 
 POINTS = {"a": {1: 5.0, 2: 5.0}, "b": {}, "c": {3: 5.0, 4: 9.0}, "d": {6: 1.0}, "e": {}, "f": {}}
@@ -27,7 +27,7 @@ def ask(node, new_name):
 
         def rows_of(items, clauses=""):
             with pytest.MonkeyPatch.context() as patch:
-                patch.delattr(Sources, "read")
+                patch.delattr(row_scan, "RowPlan")
                 found = rows(session, f"SELECT {items} FROM {db}.* {clauses} ALIGN BY DEVICE")
             return [
                 tuple(cell.removeprefix(f"{db}.") if isinstance(cell, str) else cell for cell in row) for row in found

@@ -12,13 +12,12 @@ import pytest
 
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.server.query.aggregate import source_choice, weighted
+from iotdb_cluster.server.query.aggregate import weighted
 from iotdb_cluster.server.query.plan import aggregate_planner, by_device, class_binder, planner
 from iotdb_cluster.server.query.plan.binder import Binder
 from iotdb_cluster.server.query.plan.class_binder import ClassBinder
 from iotdb_cluster.server.query.scan import devices as device_scans
-from iotdb_cluster.server.query.scan import whole_devices
-from iotdb_cluster.server.query.scan.sources import Sources
+from iotdb_cluster.server.query.scan import row_scan, whole_devices
 from tests.client.internal import internal
 from tests.nodes.asking import rows
 
@@ -172,9 +171,8 @@ def test_samples_give_the_answer_of_all_series(trio, new_name, seed, monkeypatch
             in_batches = outcome(session, statement)
             with monkeypatch.context() as patch:
                 patch.setattr(planner, "device_scopes", lambda *arguments: None)
-                patch.setattr(source_choice, "MANY_SERIES", 1_000)
-                patch.setattr(source_choice, "can_scan_aggregates", lambda *arguments, **options: False)
-                patch.setattr(aggregate_planner, "has_many_series", lambda count: False)
+                patch.setattr(aggregate_planner, "can_scan_aggregates", lambda *arguments: False)
+                patch.setattr(aggregate_planner.AggregatePlanner, "_read_ahead", lambda self, inputs, parts: inputs)
                 expected = outcome(session, statement)
             assert expected == in_batches, (sessions.index(session), statement)
             monkeypatch.setattr(ClassBinder, "bound", noting_samples)
@@ -217,7 +215,7 @@ def test_only_samples_are_bound_and_no_series_is_read_by_itself(line, statement,
     monkeypatch.setattr(
         Binder, "bind", lambda self, found, spare: series.extend(*found.values()) or bind(self, found, spare)
     )
-    monkeypatch.delattr(Sources, "read")
+    monkeypatch.delattr(row_scan, "RowPlan")
     assert row_count == len(rows(session, statement.format(db)))
     assert series_count == len(series)
 
@@ -238,8 +236,8 @@ def test_a_repeated_statement_sees_each_change_of_the_schema(line):
 @pytest.mark.parametrize("batch_cells", [3, 50, 1 << 18])
 def test_the_rows_of_merged_series_come_from_scans_unless_a_device_is_too_long(line, batch_cells, monkeypatch):
     session, db = line
-    read, alone = Sources.read, set()
-    monkeypatch.setattr(Sources, "read", lambda self, one, *rest: alone.add(one.path) or read(self, one, *rest))
+    plan, alone = row_scan.RowPlan, set()
+    monkeypatch.setattr(row_scan, "RowPlan", lambda known, *rest: alone.add(known[0].path) or plan(known, *rest))
     monkeypatch.setattr(whole_devices, "BATCH_CELLS", batch_cells)
     ((variance,),) = rows(session, f"SELECT var_pop(a) FROM {db}.* GROUP BY LEVEL = 1")
     assert pytest.approx(np.var([*range(200), 0, 1, 2])) == variance

@@ -9,10 +9,10 @@ import pytest
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RemoteError
 from iotdb_cluster.protocol.wire.codec import ApplicationError
+from iotdb_cluster.server.query.scan import devices
 from iotdb_cluster.server.query.scan.reverse_scan import ReverseScan
-from iotdb_cluster.server.query.scan.sources import LocalRows
 from iotdb_cluster.server.query.show.series_rows import SeriesRows
-from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
+from iotdb_cluster.storage.timeseries.read.chunks import FileSource
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.asking import ask, do, fetch, request
 from tests.nodes.current_client import current_session
@@ -79,8 +79,8 @@ def test_texts_that_end_with_nul_are_themselves(session, database):
 
 def test_statistics_answer_aggregates_of_large_parts_of_files(session, database, monkeypatch):
     read = []
-    column = FileReader.column
-    monkeypatch.setattr(FileReader, "column", lambda *args, **more: read.append(args) or column(*args, **more))
+    columns = FileSource.columns
+    monkeypatch.setattr(FileSource, "columns", lambda *args, **more: read.append(args) or columns(*args, **more))
     device, count = f"{database}.d", 5_000
     fill(session, device, count)
     halves = struct.pack(f">{count}d", *[float("nan") if at == 7 else -at / 2 for at in range(count)])
@@ -113,16 +113,16 @@ def test_statistics_answer_aggregates_of_large_parts_of_files(session, database,
 
 @pytest.fixture
 def points_read(monkeypatch):
-    """The numbers of points that queries read from the stores, one for each batch."""
+    """The numbers of rows that queries read from the stores, one for each page."""
     counts = []
-    original = LocalRows.next_rows
+    original = devices.page_of_store
 
-    async def counted(self):
-        rows = await original(self)
-        counts.append(len(rows))
-        return rows
+    def counted(*arguments):
+        page = original(*arguments)
+        counts.append(len(page.times))
+        return page
 
-    monkeypatch.setattr(LocalRows, "next_rows", counted)
+    monkeypatch.setattr(devices, "page_of_store", counted)
     return counts
 
 
@@ -207,11 +207,10 @@ def test_of_each_device_only_the_first_rows_are_read(node, session, database, po
 
 
 @pytest.mark.parametrize("series_count", [1, 10])
-@pytest.mark.parametrize(("late_minutes", "range_count"), [([], 1), ([10**7], 3)])
+@pytest.mark.parametrize("late_minutes", [[], [10**7]])
 def test_the_newest_rows_are_read_in_a_range_of_the_right_length(
-    node, session, database, monkeypatch, series_count, late_minutes, range_count
+    node, session, database, monkeypatch, series_count, late_minutes
 ):
-    """Each range opens all series again. The distance to a point in the far future is not taken for the step."""
     opened = []
     read = ReverseScan._all_rows
     monkeypatch.setattr(ReverseScan, "_all_rows", lambda scan, *span: opened.append(span) or read(scan, *span))
@@ -223,8 +222,7 @@ def test_the_newest_rows_are_read_in_a_range_of_the_right_length(
     with current_session(node) as current:
         found = current.rows(f"SELECT * FROM {database}.d ORDER BY TIME DESC LIMIT 5")
     assert times[:-6:-1] == [row[0] for row in found]
-    assert range_count == len(opened)
-    assert all(last - first < 60_000 * 60 for first, last in opened)
+    assert [(times[-5], times[-1])] == opened
 
 
 def test_show_builds_only_the_rows_that_the_limit_leaves(press, monkeypatch):
@@ -399,11 +397,9 @@ def test_a_query_that_needs_too_much_memory_is_closed(small):
         names = [f"s{number}" for number in range(40)]
         assert 200 == code(session.set_storage_group("root.big"))
         fill(session, "root.big.d", 5_000, names=names)
-        fill(session, "root.big.wide", 1, names=[f"s{number}" for number in range(600)])
-        for _ in range(5):
-            refused = ask(session, "select * from root.big.wide")
-            assert 400 == refused.code
-            assert "query_memory_limit_mb" in refused.message
+        with current_session(small) as current:
+            for _ in range(5):
+                assert "query_memory_limit_mb" in current.run("SELECT * FROM root.big.d ORDER BY s0").status.message
         assert 5_000 == len(ask(session, "select s0, s1 from root.big.d").rows)
 
 

@@ -208,7 +208,7 @@ def test_align_by_device_has_the_same_rows_with_scans(trio, fleet, monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.long
-def test_select_last_has_the_same_rows_by_column(trio, fleet, monkeypatch):
+def test_select_last_has_the_same_rows_in_batches(trio, fleet, monkeypatch):
     statements = [
         "SELECT LAST * FROM {}",
         "SELECT LAST b, *, a FROM {} WHERE time < 7",
@@ -222,10 +222,7 @@ def test_select_last_has_the_same_rows_by_column(trio, fleet, monkeypatch):
         found = answers(trio, statements)
         return [[row[2] for row in each] if at % len(statements) == 4 else each for at, each in enumerate(found)]
 
-    monkeypatch.setattr(planner, "MANY_SERIES", 1_000)
     expected = last_rows()
-    monkeypatch.setattr(planner, "MANY_SERIES", 1)
-    assert expected == last_rows()
     monkeypatch.setattr(series_runs, "FEW_SERIES", 5)
     monkeypatch.setattr(series_runs, "BATCH_SERIES", 25)
     assert expected == last_rows()
@@ -254,7 +251,7 @@ def test_select_last_has_the_same_rows_if_similar_devices_are_listed_together(no
     assert expected == last_rows()
 
 
-def test_select_last_prints_each_type_alike_by_column(sessions, new_name, monkeypatch):
+def test_select_last_prints_each_type(sessions, new_name):
     session, db = sessions[0], new_name()
     numbers = ["0.0", "-0.0", "4.4", "20", "0.001", "0.0009", "1234567", "1e7", "3e30", "NaN"]
     values = [(kind, number) for kind in ("FLOAT", "DOUBLE") for number in numbers]
@@ -263,10 +260,9 @@ def test_select_last_prints_each_type_alike_by_column(sessions, new_name, monkey
     session.execute_batch([f"CREATE TIMESERIES {db}.d.s{at} {kind}" for at, (kind, _) in enumerate(values)])
     names = ", ".join(f"s{at}" for at in range(len(values)))
     session.execute(f"INSERT INTO {db}.d(time, {names}) VALUES (1, {', '.join(value for _, value in values)})")
-    expected = rows(session, f"SELECT LAST * FROM {db}.d")
-    monkeypatch.setattr(planner, "MANY_SERIES", 1)
-    assert len(values) == len(expected)
-    assert expected == rows(session, f"SELECT LAST * FROM {db}.d")
+    texts = ["0.0", "-0.0", "4.4", "20.0", "0.001", "9.0E-4", "1234567.0", "1.0E7", "3.0E30", "NaN"]
+    expected = [*texts, *texts, "true", "false", "-7", str(-(2**63)), "é", "0xff00", "20260131"]
+    assert expected == [row[2] for row in rows(session, f"SELECT LAST {names} FROM {db}.d")]
 
 
 def test_show_timeseries_has_the_same_rows_by_column(trio, sessions, fleet, new_name):

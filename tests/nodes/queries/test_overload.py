@@ -319,7 +319,7 @@ def test_an_into_that_has_begun_finishes_without_its_client(node, root, monkeypa
 
     monkeypatch.setattr(select_into.SelectInto, "write", write_after_departure)
     monkeypatch.setattr(select_into, "PAGE_ROWS", 2)
-    monkeypatch.setattr("iotdb_cluster.server.query.scan.sources.BATCH_ROWS", 2)
+    monkeypatch.setattr("iotdb_cluster.server.query.scan.row_scan.SLICE_ROWS", 2)
     monkeypatch.setattr(context, "CLIENT_CHECK_MS", 0)
     with current_session(node) as leaving:
         send(leaving, "SELECT s INTO root.busy.copy(s) FROM root.busy.d")

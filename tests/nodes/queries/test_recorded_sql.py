@@ -6,7 +6,7 @@ from itertools import cycle
 
 import pytest
 
-from iotdb_cluster.server.query.scan import reverse_scan, sources
+from iotdb_cluster.server.query.scan import reverse_scan, row_scan
 from tests.nodes.current_client import current_session
 from tests.nodes.recorded_sql import DIRECTORY, REFUSED, answer_of, comparable, recorded
 from tests.nodes.rig import CALM, new_nodes, one_node, running
@@ -68,7 +68,7 @@ def test_answers_equal_those_of_the_real_server(today, file):
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["aggregates", "devices", "expressions", "gaps", "more", "windows"])
 def test_answers_do_not_depend_on_data_groups_or_batch_sizes(trio, name, monkeypatch):
-    monkeypatch.setattr(sources, "BATCH_ROWS", 1)
+    monkeypatch.setattr(row_scan, "SLICE_ROWS", 1)
     monkeypatch.setattr(reverse_scan, "ROWS_AT_ONCE", 1)
     file = DIRECTORY / f"{name}.txt"
     devices = set(

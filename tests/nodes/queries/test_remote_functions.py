@@ -6,8 +6,8 @@ import pytest
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import NoLeader
-from iotdb_cluster.server.query.aggregate import source_choice
 from iotdb_cluster.server.query.fragments import service
+from iotdb_cluster.server.query.plan import aggregate_planner
 from iotdb_cluster.server.services.peers.fragments import RemoteFragments
 from iotdb_cluster.types.devices import DeviceKind
 from iotdb_cluster.types.schema import DataType
@@ -59,7 +59,7 @@ def statements(devices):
 def by_points(trio, devices):
     """The answers when all points are pulled, as for a condition that no scan can test."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(source_choice, "can_scan_aggregates", lambda *arguments, **options: False)
+        patch.setattr(aggregate_planner, "can_scan_aggregates", lambda *arguments: False)
         return at_every_node(trio, statements(devices))
 
 
@@ -67,14 +67,15 @@ async def refuse(*_):
     raise NoLeader("gone")
 
 
-async def pulled(*_):
-    raise AssertionError("points were pulled")
+def scan_without_points(calls, at, request, scan=RemoteFragments.scan_devices):
+    assert request.scan.aggregation is not None, "points were pulled"
+    return scan(calls, at, request)
 
 
 @pytest.mark.slow
 @pytest.mark.long
 def test_every_node_gives_the_answer_that_pulled_points_give_and_pulls_none(trio, devices, by_points, monkeypatch):
-    monkeypatch.setattr(RemoteFragments, "open_rows", pulled)
+    monkeypatch.setattr(RemoteFragments, "scan_devices", scan_without_points)
     found = at_every_node(trio, statements(devices))
     assert by_points == found
     assert found[0] == found[1] == found[2]
@@ -83,7 +84,7 @@ def test_every_node_gives_the_answer_that_pulled_points_give_and_pulls_none(trio
 
 
 def test_very_many_windows_pull_no_points_either(trio, devices, monkeypatch):
-    monkeypatch.setattr(RemoteFragments, "open_rows", pulled)
+    monkeypatch.setattr(RemoteFragments, "scan_devices", scan_without_points)
     for node in trio:
         with logged_in(node) as session:
             found = ask(session, f"SELECT count(v) FROM {devices[0]} GROUP BY([0, 69999], 1ms)")
@@ -93,7 +94,6 @@ def test_very_many_windows_pull_no_points_either(trio, devices, monkeypatch):
 
 def test_a_query_fails_if_no_member_answers(trio, devices, monkeypatch):
     monkeypatch.setattr(RemoteFragments, "scan_devices", refuse)
-    monkeypatch.setattr(RemoteFragments, "open_rows", refuse)
     for node in trio:
         with logged_in(node) as session:
             found = ask(session, f"SELECT count(v) FROM {', '.join(devices)}")

@@ -6,15 +6,14 @@ import pytest
 
 from iotdb_cluster.errors import NoLeader
 from iotdb_cluster.server.query.predicates import AllOf, AnyOf, Never, TimeTest, ValueTest, time_test
-from iotdb_cluster.server.query.remote.condition_bytes import encode_condition
-from iotdb_cluster.server.query.scan import sources
-from iotdb_cluster.server.query.scan.row_scan import SERIES_OF_A_CALL
+from iotdb_cluster.server.query.scan import row_scan
 from iotdb_cluster.server.services.peers.fragments import RemoteFragments
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.asking import ask, at_every_node, fetch, request
 from tests.nodes.current_client import current_session
-from tests.nodes.rig import IDL, code, logged_in, refused, spread_names, stock, stranger, struct_of, wait_for
+from tests.nodes.rig import IDL, code, logged_in, refused, spread_names, stock, stranger, struct_of
+from tests.server.query.old_conditions import encode_condition
 
 ROWS = 40
 TEXTS = ("a", "b\0", "", "é")
@@ -95,7 +94,7 @@ def test_every_node_returns_the_same_columns_without_alignment(trio, devices):
 
 
 def test_another_member_answers_if_one_fails(trio, devices, monkeypatch):
-    original = RemoteFragments.open_rows
+    original = RemoteFragments.scan_devices
     failing = {trio[1].node.identifier}
 
     async def some(self, at, asked):
@@ -103,13 +102,13 @@ def test_another_member_answers_if_one_fails(trio, devices, monkeypatch):
             raise NoLeader("gone")
         return await original(self, at, asked)
 
-    monkeypatch.setattr(RemoteFragments, "open_rows", some)
+    monkeypatch.setattr(RemoteFragments, "scan_devices", some)
     with logged_in(trio[0]) as session:
         assert ROWS == len(ask(session, f"SELECT v FROM {', '.join(devices)}").rows)
 
 
 def test_a_query_fails_if_no_member_answers(trio, devices, monkeypatch):
-    monkeypatch.setattr(RemoteFragments, "open_rows", gone)
+    monkeypatch.setattr(RemoteFragments, "scan_devices", gone)
     for node in trio:
         with logged_in(node) as session:
             found = ask(session, f"SELECT v FROM {', '.join(devices)}")
@@ -117,16 +116,16 @@ def test_a_query_fails_if_no_member_answers(trio, devices, monkeypatch):
             assert [] == found.rows
 
 
-def test_one_call_to_each_group_returns_only_the_needed_rows(trio, devices, monkeypatch):
+def test_one_call_for_each_database_returns_only_the_needed_rows(trio, devices, monkeypatch):
     came = []
-    original = RemoteFragments.open_rows
+    original = RemoteFragments.scan_devices
 
     async def note(self, at, asked):
         page = await original(self, at, asked)
-        came.append((asked.group, len(page.rows.time) // 8, page.reader))
+        came.append((asked.group, len(page.times), asked.database))
         return page
 
-    monkeypatch.setattr(RemoteFragments, "open_rows", note)
+    monkeypatch.setattr(RemoteFragments, "scan_devices", note)
     for text, most in (
         (f"SELECT * FROM {', '.join(devices)} LIMIT 3 OFFSET 1", 4),
         (f"SELECT b FROM {devices[0]} WHERE v = 10", 1),
@@ -137,8 +136,8 @@ def test_one_call_to_each_group_returns_only_the_needed_rows(trio, devices, monk
                 came.clear()
                 assert ask(session, text).rows
                 assert len({group for group, _, _ in came}) <= 1, "one of three groups is elsewhere"
-                assert len(came) <= 1 + len(devices) * 3 // SERIES_OF_A_CALL
-                assert all(rows <= most and reader is None for _, rows, reader in came), (text, came)
+                assert len(came) == len({database for _, _, database in came})
+                assert all(rows <= most for _, rows, _ in came), (text, came)
 
 
 def test_a_limit_counts_the_results_of_functions_that_return_fewer_rows(trio, devices):
@@ -149,8 +148,8 @@ def test_a_limit_counts_the_results_of_functions_that_return_fewer_rows(trio, de
                 assert [[ROWS - 1, number * 100 + ROWS - 1]] == found
 
 
-def test_readers_return_pages_and_are_closed(trio, devices, monkeypatch):
-    monkeypatch.setattr(sources, "BATCH_ROWS", 7)
+def test_a_query_that_is_left_open_keeps_nothing_open_on_other_nodes(trio, devices, monkeypatch):
+    monkeypatch.setattr(row_scan, "SLICE_ROWS", 7)
     statement = f"SELECT v FROM {', '.join(devices)}"
     for node in trio:
         with logged_in(node) as session:
@@ -159,12 +158,11 @@ def test_readers_return_pages_and_are_closed(trio, devices, monkeypatch):
             while fetch(session, first.query_id, fetch_size=5).hasResultSet:
                 rows += 5
             assert ROWS == rows
-            assert 7 > len(ask(session, statement, fetch_size=5).rows)  # left open, and ended with the session
-    for node in trio:
-        wait_for(lambda node=node: node.kept[0] == 0, "everything closed")
+            assert 7 > len(ask(session, statement, fetch_size=5).rows)
+            assert not any(each.kept[0] for each in trio)
 
 
-# -- the call itself -------------------------------------------------------------------------------------------------
+# -- the calls of nodes of format 13 ---------------------------------------------------------------------------------
 
 
 def open_rows(node, *series, wanted=1, condition=None, limit=None, header=None, consistency="strong", max_bytes=None):
@@ -211,3 +209,14 @@ def test_invalid_requests_are_refused(node, session, database):
     answer = open_rows(node, of(path), of(f"{database}.d.no"), condition=encode_condition(both))
     assert (0, (1).to_bytes(8, "big"), [(1).to_bytes(8, "big")]) == (answer.reader, answer.time, answer.values)
     assert 0 == node.kept[0]
+
+
+def test_an_older_node_fetches_its_rows_page_by_page(node, session, database):
+    times = struct.pack(">25q", *range(25))
+    assert 200 == code(session.insert_batch(f"{database}.d", ["s"], [int(DataType.INT64)], 25, times, times).status)
+    answers = [open_rows(node, of(f"{database}.d.s"))]
+    with stock("DataExtension", node.data_address) as client:
+        while reader := answers[-1].reader:
+            asked = IDL.FetchRowsRequest(header=struct_of(node.node), reader=reader, max_rows=10, deadline_ms=5_000)
+            answers.append(client.fetchRows(asked))
+    assert [times[:80], times[80:160], times[160:]] == [answer.values[0] for answer in answers]

@@ -10,7 +10,6 @@ from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.query.functions import windows
-from iotdb_cluster.server.query.plan import device_scopes
 from tests.nodes.asking import rows
 from tests.nodes.queries.sensor import HOUR, MINUTE, Sensor
 from tests.random_sql.weighted_oracle import Stretch, WeightedCall
@@ -106,7 +105,6 @@ def test_the_last_batch_needs_a_time_range(node, press):
 
 
 def test_each_device_has_its_own_batches(db, database, monkeypatch):
-    monkeypatch.setattr(device_scopes, "has_many_series", lambda count: True)
     monkeypatch.setattr(windows, "BLOCK_WINDOWS", 4)
     draw, expected = Random(5), []
     calls = [WeightedCall("time_weighted_avg", "s", 25, is_linear=True), WeightedCall("increase", "s", None)]

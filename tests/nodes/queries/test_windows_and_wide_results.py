@@ -95,7 +95,7 @@ def test_windows_before_the_offset_and_behind_the_limit_are_not_made(session, da
     assert [(0, 4), (0, 6), (1, 0), (1, 2), (1, 4), (1, 6), (2, 0), (2, 2), (2, 4)] == [
         (int(device[-1]), time) for time, device, _ in some.rows
     ]
-    assert 5 + 5 + 9 == sum(made)
+    assert 5 + 5 + 12 == sum(made), "a batch of devices has all their windows"
     none = ask(session, f"SELECT count(s) FROM {database}.* GROUP BY([0, 7], 2ms) LIMIT 9 OFFSET 12 GROUP BY DEVICE")
     assert (200, []) == (none.code, none.rows)
 

@@ -20,8 +20,7 @@ from iotdb_cluster.protocol.payloads.schemas import decode_schemas
 from iotdb_cluster.server.query.fragments.service import Fragments
 from iotdb_cluster.server.query.remote.calls import SeriesRequest
 from iotdb_cluster.server.query.remote.listing_bytes import encode_listing
-from iotdb_cluster.server.query.scan import listings, routes, series_runs
-from iotdb_cluster.server.query.scan.sources import Sources
+from iotdb_cluster.server.query.scan import devices, listings, routes, series_runs
 from iotdb_cluster.server.requests.writes import row_plan
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing
 from iotdb_cluster.topology.hashing import slot_of
@@ -233,15 +232,15 @@ def test_a_listing_ends_if_buckets_arrive_while_it_is_read(nodes, db, monkeypatc
         next(found)
 
 
-def test_a_query_begins_again_if_a_slot_moves_before_its_first_rows(nodes, db, monkeypatch):
-    read, moves = Sources.read, [SlotMoving("it has left")]
+def test_a_query_goes_on_if_a_slot_moves_during_a_read(nodes, db, monkeypatch):
+    read, moves = devices.read_page, [SlotMoving("it has left")]
 
     def read_after_a_move(*arguments):
         if moves:
             raise moves.pop()
         return read(*arguments)
 
-    monkeypatch.setattr(Sources, "read", read_after_a_move)
+    monkeypatch.setattr(devices, "read_page", read_after_a_move)
     with rig.logged_in(nodes[0]) as plain:
         answer = ask(plain, f"SELECT * FROM {db}")
     assert (200, 2, []) == (answer.code, len(answer.rows), moves)
@@ -252,9 +251,9 @@ def test_a_query_begins_again_if_a_slot_moves_before_its_first_rows(nodes, db, m
     [
         ("find_series", "SHOW DEVICES {}.**"),
         ("find_series", "SELECT a FROM {}.**"),
-        ("open_rows", "SELECT a FROM {}.**"),
+        ("scan_devices", "SELECT a FROM {}.**"),
         ("scan_devices", "SELECT avg(a) FROM {}.**"),
-        ("scan_devices", "SELECT LAST a FROM {}.**"),
+        ("last_points", "SELECT LAST a FROM {}.**"),
     ],
 )
 def test_groups_are_asked_at_the_same_time(sessions, db, call, question, monkeypatch):

@@ -4,12 +4,14 @@ from functools import partial
 
 import numpy as np
 
-from iotdb_cluster.server.query.aggregate.aggregators import SequentialAggregator, WindowsOfSeries, stored_aggregator
+from iotdb_cluster.server.query.aggregate.aggregators import SequentialAggregator
 from iotdb_cluster.server.query.aggregate.scan_aggregator import ScanAggregator
 from iotdb_cluster.server.query.aggregate.scan_plan import planned_scans
+from iotdb_cluster.server.query.functions.partial_aggregates import PartialAggregates, SeriesAggregates
 from iotdb_cluster.server.query.scan.devices import PAGE_CELLS
 from iotdb_cluster.server.query.scan.scan_conditions import ScanCondition
 from iotdb_cluster.server.query.scan.store_pages import page_of_store
+from iotdb_cluster.storage.columns.frames import Points
 from iotdb_cluster.storage.columns.scan_progress import ScanProgress
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.types.filters import And, Compare, CompareOp, FilterKind, Scalar, ValueClass
@@ -54,11 +56,18 @@ def by_scans(store, wanted, bounds, page_cells=PAGE_CELLS):
     return SequentialAggregator(aggregators)
 
 
-def by_readers(store, wanted, bounds, windows=None):
-    def aggregator(series):
-        path, data_type = path_of(series), series.key[1]
-        asked = WindowsOfSeries(path, data_type, within(*bounds), series.functions)
-        read, last_point = partial(store.reads.open_series, path), partial(store.reads.last_point, path, data_type)
-        return stored_aggregator(asked, series.position, windows, read, last_point, GUARD)
+class ByPoints:
+    """An aggregator that reads all points of each series, and so uses no statistics."""
 
-    return SequentialAggregator(list(map(aggregator, wanted)))
+    def __init__(self, store, wanted, bounds):
+        self._store, self._wanted, self._bounds = store, wanted, bounds
+
+    async def aggregate(self, grid):
+        found = {}
+        for series in self._wanted:
+            aggregates = PartialAggregates(series.key[1], grid, series.functions)
+            scan = self._store.reads.open_series(path_of(series), within(*self._bounds))
+            while len(points := Points(*scan.next_batch(10**6))):
+                aggregates.add(points.times, points.values)
+            found[series.position] = SeriesAggregates(aggregates)
+        return found

@@ -17,7 +17,7 @@ from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.types.devices import RowChoice
 from iotdb_cluster.types.plans import DeletePlan
 from iotdb_cluster.types.schema import DataType
-from tests.server.query.local_series import by_readers, by_scans
+from tests.server.query.local_series import ByPoints, by_scans
 from tests.storage.timeseries.ordered import END, PUMPS, TAGS, all_times, controller, order, own_time, pumps
 from tests.storage.timeseries.timeseries_model import tablet
 
@@ -85,7 +85,7 @@ def test_summaries_answer_for_a_past_hour_of_all_devices():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("times_of_tag", [all_times, own_time])
-def test_scans_that_skip_bands_agree_with_readers_after_late_points_and_deletions(times_of_tag):
+def test_scans_that_skip_bands_agree_with_the_points_after_late_points_and_deletions(times_of_tag):
     random = Random(0)
     bench = controller(times_of_tag, **SMALL_SUMMARIES)
     order_and_summarize(bench)
@@ -99,7 +99,7 @@ def test_scans_that_skip_bands_agree_with_readers_after_late_points_and_deletion
             series = wanted(["plc"], random.choice([tag, *TAGS[:2]]), function)
             bounds = random.choice([(0, END), tuple(sorted(random.sample(range(END), 2)))])
             windows = random.choice([None, Windows(*bounds, 4, 4)])
-            read = results_of(by_readers(bench.store, series, bounds, windows), series, windows)
+            read = results_of(ByPoints(bench.store, series, bounds), series, windows)
             assert read == results_and_files(bench, series, bounds, windows)[0], (step, function)
 
 
@@ -108,5 +108,5 @@ def test_a_search_from_an_end_goes_on_through_pages_of_one_device(function):
     bench = pumps(**SMALL_SUMMARIES, batch_files=2)
     order_and_summarize(bench)
     series = wanted(["gone", *PUMPS[::-1]], "v", function)
-    expected = results_of(by_readers(bench.store, series, (3, 30)), series)
+    expected = results_of(ByPoints(bench.store, series, (3, 30)), series)
     assert expected == results_of(by_scans(bench.store, series, (3, 30), page_cells=1), series)

@@ -4,23 +4,21 @@ import numpy as np
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from iotdb_cluster.server.query import predicates
 from iotdb_cluster.server.query.predicates import (
     AllOf,
     AnyOf,
     Never,
-    PointFilters,
     ValueTest,
     holds,
     time_test,
     with_positions,
 )
-from iotdb_cluster.server.query.remote.condition_bytes import decode_condition, encode_condition
+from iotdb_cluster.server.query.remote.condition_bytes import decode_condition
 from iotdb_cluster.server.query.rows import Rows
-from iotdb_cluster.storage.columns.filters import fulfilled
-from iotdb_cluster.storage.columns.frames import Column, Points
+from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.schema import DataType
+from tests.server.query.old_conditions import encode_condition
 
 COLUMNS = 4
 TYPES = (DataType.INT64,) * COLUMNS
@@ -80,23 +78,3 @@ def test_pushdown_to_all_columns_keeps_the_whole_condition(condition):
 @given(CONDITIONS)
 def test_encoded_conditions_decode_to_the_same(condition):
     assert condition == decode_condition(encode_condition(condition), TYPES)
-
-
-@settings(database=None)
-@given(CONDITIONS, st.lists(CELLS, min_size=COLUMNS, max_size=COLUMNS), st.integers(0, COLUMNS - 1))
-def test_point_filters_lose_no_row(condition, columns, position):
-    rows = rows_of(columns)
-    column = rows.columns[position]
-    found = PointFilters(condition).of(position)
-    kept = found is None or fulfilled(found, Points(rows.times, column.values), DataType.INT64)
-    assert not (holds(condition, rows) & column.valid & ~np.asarray(kept)).any()
-
-
-def test_filters_of_many_columns_take_linear_time(monkeypatch):
-    looks = []
-    original = predicates._balanced
-    monkeypatch.setattr(predicates, "_balanced", lambda *args: looks.append(args) or original(*args))
-    tests = AllOf(tuple([value_test(position, CompareOp.GT, 0) for position in range(1_000)]))
-    filters = PointFilters(AllOf((tests, time_test(CompareOp.GT, 5))))
-    assert all(filters.of(position) is not None for position in range(1_000))
-    assert len(looks) <= 5_000

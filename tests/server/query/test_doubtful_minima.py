@@ -1,7 +1,6 @@
 """Releases up to 0.11.0 let a signalling NaN hide the minimum in statistics. Their files must give right results."""
 
 import math
-from contextlib import closing
 from unittest.mock import Mock
 
 import pytest
@@ -16,7 +15,7 @@ from tests.server.query.test_summaries import summarize, total
 from tests.storage.timeseries.aged import CountingDisk
 from tests.storage.timeseries.aggregates import aggregated
 from tests.storage.timeseries.conftest import Bench
-from tests.storage.timeseries.timeseries_model import tablet
+from tests.storage.timeseries.timeseries_model import read_all, tablet
 from tests.upgrade.old_stores import old_files
 
 DAYS = 10
@@ -44,18 +43,16 @@ def old():
     return OldStore()
 
 
-@pytest.mark.parametrize("together", [True, False])
 @pytest.mark.parametrize("width", [2 * HOUR, DAY, 4 * DAY, DAYS * DAY])
-def test_minima_come_from_the_points(old, width, together):
+def test_minima_come_from_the_points(old, width):
     windows = Windows(0, DAYS * DAY - 1, width, width)
-    found = aggregated(old.store, {SERIES: HEAT[1]}, [Function.MIN_VALUE], windows=windows, together=together)
+    found = aggregated(old.store, {SERIES: HEAT[1]}, [Function.MIN_VALUE], windows=windows)
     assert list(range(0, DAYS * DAY, width)) == found[SERIES, Function.MIN_VALUE]
 
 
 def test_a_filter_skips_no_matching_point(old):
     is_wanted = Compare(CompareOp.EQ, FilterKind.VALUE, Scalar(ValueClass.DOUBLE, float(DAY)))
-    with closing(old.store.reads.open_series(SERIES)) as reader:
-        assert not any(first <= DAY <= last for first, last in reader.unmatched(is_wanted))
+    assert [(DAY, DAY)] == read_all(old.store, SERIES, is_wanted)
 
 
 def test_only_a_summary_with_a_doubtful_minimum_is_written_again(old):

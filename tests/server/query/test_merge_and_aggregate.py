@@ -1,7 +1,5 @@
 """Merging, aggregating and packing, compared with plain Python over the same points."""
 
-import asyncio
-from collections.abc import Coroutine
 from typing import Any
 
 import numpy as np
@@ -11,76 +9,19 @@ from hypothesis import strategies as st
 
 from iotdb_cluster.server.query.functions.partial_aggregates import Function, PartialAggregates
 from iotdb_cluster.server.query.functions.windows import Grid, Windows
-from iotdb_cluster.server.query.operators.merge import MergeByTime
-from iotdb_cluster.server.query.operators.reader_memory import ReaderMemory
 from iotdb_cluster.server.query.result_bytes import packed_rows
-from iotdb_cluster.server.query.rows import Rows, concat_rows, join_by_time
+from iotdb_cluster.server.query.rows import Rows, join_by_time
 from iotdb_cluster.storage.columns.frames import Column, Points
 from iotdb_cluster.storage.columns.runs import SKIPPED_POINTS, Runs
 from iotdb_cluster.storage.columns.values import NATIVE
 from iotdb_cluster.types.schema import DataType
-from tests.server.query.guards import Unguarded
 
 SERIES = st.dictionaries(st.integers(-50, 50), st.integers(-1000, 1000), max_size=40)
-
-
-def run(coroutine: Coroutine[Any, Any, Any]) -> Any:
-    return asyncio.run(coroutine)
 
 
 def points_of(series: dict[int, int]) -> Points:
     times = sorted(series)
     return Points(np.array(times, np.int64), np.array([series[t] for t in times], np.int64))
-
-
-class FromMemory:
-    data_types = (DataType.INT64,)
-
-    def __init__(self, series: dict[int, int], batch: int) -> None:
-        self._points = points_of(series)
-        self._batch = batch
-
-    async def next_rows(self) -> Rows:
-        count = self._batch
-        taken = self._points.slice(0, count)
-        self._points = self._points.slice(count, len(self._points))
-        return Rows(taken.times, (Column(taken.values),))
-
-    def close(self) -> None:
-        self._points = self._points.slice(0, 0)
-
-
-@given(st.lists(SERIES, min_size=1, max_size=4), st.integers(1, 7))
-def test_a_merge_has_a_row_for_each_time_of_any_series(series: list[dict[int, int]], batch: int) -> None:
-    aligned = MergeByTime([FromMemory(each, batch) for each in series], ReaderMemory(Unguarded(), len(series), 1))
-    parts = []
-    while len(part := run(aligned.next_rows())):
-        parts.append(part)
-    rows = concat_rows(parts, [DataType.INT64] * len(series))
-    expected = sorted(set().union(*series))
-    assert expected == rows.times.tolist()
-    for each, column in zip(series, rows.columns, strict=True):
-        valid = np.ones(len(rows), bool) if column.valid is None else column.valid
-        seen = {t: v for t, v, there in zip(rows.times.tolist(), column.values.tolist(), valid, strict=True) if there}
-        assert each == seen
-
-
-@pytest.mark.parametrize("points", [1, 2, 3, 20])
-def test_many_series_with_times_of_their_own_are_merged_in_few_steps(points: int) -> None:
-    """Each step visits all series, so one step for each of them would take minutes with thousands of tags."""
-    series = [{100 * point + number: point for point in range(points)} for number in range(100)]
-    aligned = MergeByTime([FromMemory(each, 1_000) for each in series], ReaderMemory(Unguarded(), len(series)))
-    lengths = list(iter(lambda: len(run(aligned.next_rows())), 0))
-    assert 100 * points == sum(lengths)
-    assert len(lengths) <= 2
-
-
-def test_series_that_report_one_after_the_other_are_merged_in_few_steps() -> None:
-    series = [dict.fromkeys(range(20 * number, 20 * number + 20), number) for number in range(100)]
-    aligned = MergeByTime([FromMemory(each, 1_000) for each in series], ReaderMemory(Unguarded(), len(series)))
-    lengths = list(iter(lambda: len(run(aligned.next_rows())), 0))
-    assert 2_000 == sum(lengths)
-    assert len(lengths) <= 2
 
 
 @given(SERIES, st.integers(-60, 60), st.integers(0, 100), st.integers(1, 20), st.integers(0, 20), st.integers(1, 9))

@@ -11,12 +11,14 @@ import pytest
 
 from iotdb_cluster.server.query.scan.store_pages import page_of_store
 from iotdb_cluster.server.query.scan.summaries.upkeep import write_next_summary
+from iotdb_cluster.storage.columns.scan_progress import ScanProgress
 from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.timeseries.read import extent
 from iotdb_cluster.storage.timeseries.read.chunks import FileSource
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch
 from iotdb_cluster.storage.timeseries.read.ordered_chunks import OrderedChunks
+from iotdb_cluster.storage.timeseries.read.series_scan import scan_of_series
 from iotdb_cluster.types.devices import (
     Aggregation,
     DeviceScan,
@@ -31,10 +33,9 @@ from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from tests.server.query.aged_store import DAY, HEAT, HOUR, LOAD, OLD_PUMP, PUMPS, AgedStore
 from tests.server.query.test_scan_clauses import LARGE_PAGES, answer_of
-from tests.storage.timeseries.timeseries_model import create
+from tests.storage.timeseries.timeseries_model import create, last_point, read_all, tablet
 
 pytestmark = pytest.mark.slow
-from tests.storage.timeseries.timeseries_model import tablet
 
 YOUNG, OLD = 14, 62
 """Days, with a file each. A summary has four of them, and the last two files have none."""
@@ -63,8 +64,16 @@ def plant(days, *, is_summarized=True, deletion=None):
 
 
 def first_points(store, path, count=3, condition=None):
-    with closing(store.reads.open_series(path, condition)) as reader:
-        return reader.next_batch(count)[0].tolist()
+    """The times of the first rows of a series, or with a condition of all that meet it."""
+    if condition is not None:
+        return [time for time, _ in read_all(store, path, condition)]
+    progress = ScanProgress(scan_of_series(path, None))
+    times = []
+    while progress.has_more and len(times) < count:
+        page = page_of_store(store, "root.a", progress.request(), replace(LARGE_PAGES, cells=2 * count), lambda: None)
+        progress.advance(np.arange(1), page, is_full=False)
+        times += page.times.tolist()
+    return times
 
 
 def last_times(store, devices, key):
@@ -92,6 +101,13 @@ def edge(function):
     return replace(EVERYTHING, aggregation=Aggregation([0, 1, 2], (Partial(function, HEAT),)))
 
 
+def greatest_time_of_values(store, device, key):
+    """As IoTDB's SQL asks for it, which needs no rows without a value."""
+    aggregation = Aggregation([0], (Partial(PartialFunction.MAX_TIME, key),))
+    scan = DeviceScan([device], None, *EVER, RowChoice.WITH_VALUES, aggregation=aggregation)
+    return [time for _, _, cells in answer_of(store, scan) for time in cells.values()]
+
+
 def edge_times(store, function):
     return [cells[Partial(function, HEAT).column] for _, _, cells in answer_of(store, edge(function))]
 
@@ -107,12 +123,12 @@ QUERIES = {
     "both ends": lambda store, end: aggregates(store, PUMPS[0], HEAT) == [[0, end, end]],
     "both ends of a silent series": lambda store, end: aggregates(store, OLD_PUMP, HEAT) == [[0, DAY - 1, DAY - 1]],
     "both ends of an empty series": lambda store, end: aggregates(store, PUMPS[0], ("alarm", LOAD[1])) == [[None] * 3],
-    "the last point": lambda store, end: store.reads.last_point(f"{PUMPS[0]}.heat", HEAT[1], *EVER)[0] == end,
+    "the last point": lambda store, end: last_point(store, f"{PUMPS[0]}.heat", HEAT[1], *EVER)[0] == end,
     "the last point of a silent series": lambda store, end: (
-        store.reads.last_point(f"{OLD_PUMP}.heat", HEAT[1], *EVER)[0] == DAY - 1
+        last_point(store, f"{OLD_PUMP}.heat", HEAT[1], *EVER)[0] == DAY - 1
     ),
     "the last point of an empty series": lambda store, end: (
-        store.reads.last_point(f"{PUMPS[0]}.alarm", LOAD[1], *EVER) is None
+        last_point(store, f"{PUMPS[0]}.alarm", LOAD[1], *EVER) is None
     ),
     "a value long ago": lambda store, end: store.reads.value_at(f"{PUMPS[0]}.load", 5) == 5,
     "the first points": lambda store, end: first_points(store, f"{PUMPS[0]}.heat") == [0, 1, 2],
@@ -142,6 +158,12 @@ QUERIES = {
         times_of(store, replace(EVERYTHING, devices=[OLD_PUMP], limit=RowLimit(99, is_newest=True))) == [*range(DAY)]
     ),
     "the greatest times": lambda store, end: edge_times(store, PartialFunction.MAX_TIME) == [end, end, DAY - 1],
+    "the greatest time of a silent series": lambda store, end: (
+        greatest_time_of_values(store, OLD_PUMP, HEAT) == [DAY - 1]
+    ),
+    "the greatest time of an empty series": lambda store, end: (
+        greatest_time_of_values(store, PUMPS[0], ("alarm", LOAD[1])) == []
+    ),
     "the least times": lambda store, end: edge_times(store, PartialFunction.MIN_TIME) == [0, 0, 0],
 }
 
@@ -184,7 +206,7 @@ def test_a_series_that_was_created_again_opens_few_files_of_the_deleted_one(days
     store = aged.started()
     assert [[None] * 3] == aggregates(store, PUMPS[0], ("load", HEAT[1]))
     assert [] == first_points(store, f"{PUMPS[0]}.load")
-    assert store.reads.last_point(f"{PUMPS[0]}.load", HEAT[1], *EVER) is None
+    assert last_point(store, f"{PUMPS[0]}.load", HEAT[1], *EVER) is None
     assert 4 == len(aged.disk.opened_data_files)
 
 
@@ -193,16 +215,7 @@ def test_a_search_by_value_opens_only_the_files_around_its_matches():
     for days in (YOUNG, OLD):
         aged = plant(days)
         assert [5 * DAY] == first_points(aged.started(), f"{PUMPS[0]}.load", condition=is_match)
-        assert 4 == len(aged.disk.opened_data_files)
-        # A condition on one series lets the others of its rows skip the same times.
-        store = aged.started()
-        with (
-            closing(store.reads.open_series(f"{PUMPS[0]}.load")) as load,
-            closing(store.reads.open_series(f"{PUMPS[0]}.heat")) as heat,
-        ):
-            heat.skip(load.unmatched(is_match))
-            assert [*range(5 * DAY, 6 * DAY)] == heat.next_batch(1_000)[0].tolist()
-        assert 4 == len(aged.disk.opened_data_files)
+        assert 3 == len(aged.disk.opened_data_files)
 
 
 def test_a_scan_with_a_condition_skips_the_times_that_summaries_rule_out():
@@ -214,7 +227,7 @@ def test_a_scan_with_a_condition_skips_the_times_that_summaries_rule_out():
     while write_next_summary(aged.store):
         pass
     assert [(5 * DAY, 5 * DAY)] == matches(aged.started(), 5 * DAY)
-    assert 4 == len(aged.disk.opened_data_files)
+    assert 3 == len(aged.disk.opened_data_files)
     # The other values of a late match lie in a file that the summaries rule out.
     aged.write(tablet(PUMPS[0], {"load": (LOAD[1], [-1])}, [3 * DAY]))
     assert [(3 * DAY, 3 * DAY)] == matches(aged.store, -1)

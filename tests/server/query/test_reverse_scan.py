@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from iotdb_cluster.server.query.rows import Rows
-from iotdb_cluster.server.query.scan.reverse_scan import LastRow, ReverseScan
+from iotdb_cluster.server.query.scan.reverse_scan import ReverseScan
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
@@ -31,12 +31,12 @@ class Series:
     def close(self):
         self.left = None
 
-    async def last_until(self, time):
-        before = self.times[self.times <= time]
-        return LastRow(int(before[-1]), 1_000) if len(before) else None
+    async def newest_span(self, count, time):
+        newest = self.times[self.times <= time][-count:]
+        return (int(newest[0]), int(newest[-1])) if len(newest) else None
 
     async def newest(self, count):
-        scan, found = ReverseScan((DataType.INT64,), self.between, self.last_until, Unguarded(), 10), []
+        scan, found = ReverseScan((DataType.INT64,), self.between, self.newest_span, Unguarded(), 10), []
         while len(found) < count and len(rows := await scan.next_rows()):
             found += rows.times.tolist()
         return found[:count]

@@ -11,7 +11,6 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from iotdb_cluster.server.query.aggregate import scan_plan
-from iotdb_cluster.server.query.aggregate.aggregators import LAST_FUNCTIONS
 from iotdb_cluster.server.query.aggregate.scan_plan import WantedSeries, planned_scans
 from iotdb_cluster.server.query.functions.partial_aggregates import Function, SeriesAggregates
 from iotdb_cluster.server.query.functions.windows import Grid, Windows
@@ -22,7 +21,7 @@ from iotdb_cluster.storage.timeseries.read.chunks import LAST, FileSource
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.schema import DataType
-from tests.server.query.local_series import by_readers, by_scans
+from tests.server.query.local_series import ByPoints, by_scans
 from tests.storage.timeseries.conftest import Bench
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
 from tests.storage.timeseries.timeseries_model import tablet
@@ -70,17 +69,17 @@ def compare(world: World, random: Random) -> None:
     wanted = []
     for position, (path, data_type) in enumerate(sorted(world.model.types.items())):
         device, name = split_series(path)
-        functions = LAST_FUNCTIONS if only_last else frozenset(Function) if data_type in NUMBERS else NO_SUMS
+        functions = frozenset(Function) if data_type in NUMBERS else NO_SUMS
+        functions = frozenset({Function.LAST_VALUE, Function.MAX_TIME}) if only_last else functions
         if random.random() < 0.8:
             wanted.append(WantedSeries(position, device, (name, data_type), functions))
     together = by_scans(store, wanted, bounds, random.choice((200, 1 << 20)))
-    one_by_one = by_readers(store, wanted, bounds)
+    one_by_one = ByPoints(store, wanted, bounds)
     for grid in Grid.of(windows).blocks(random.choice((1, 1 << 18))):
         found, expected = (asyncio.run(aggregator.aggregate(grid)) for aggregator in (together, one_by_one))
         assert expected.keys() == found.keys()
         for one in wanted:
             same(found[one.position], expected[one.position], one.functions)
-    one_by_one.close()
 
 
 @pytest.mark.slow
@@ -149,7 +148,7 @@ def test_one_merge_takes_a_limited_number_of_runs(monkeypatch: pytest.MonkeyPatc
         add(table, places, *rest)
 
     monkeypatch.setattr(GroupTable, "add", noting_runs)
-    monkeypatch.setattr(part_aggregator, "BATCH_RUNS", 6)  # Each part has a run of rows and one of values.
+    monkeypatch.setattr(part_aggregator, "BATCH_RUNS", 3)
     assert [number + 0.5 for number in range(7)] == sums_of(bench, devices)
     assert merged == [3, 3, 1]
 

@@ -6,17 +6,15 @@ from random import Random
 from unittest.mock import patch
 
 from iotdb_cluster.server.query import result_bytes
-from iotdb_cluster.server.query.aggregate import source_choice
 from iotdb_cluster.server.query.functions import windows
-from iotdb_cluster.server.query.plan import class_binder, planner
-from iotdb_cluster.server.query.scan import devices, part_aggregator, row_scan, series_runs, store_pages
+from iotdb_cluster.server.query.plan import class_binder
+from iotdb_cluster.server.query.scan import devices, part_aggregator, series_runs, store_pages
 from iotdb_cluster.server.requests.into import copied_points
 from iotdb_cluster.storage.columns import runs
 from iotdb_cluster.storage.timeseries.parquet import reader
 from iotdb_cluster.storage.timeseries.read import chunks, sparse_pages
 
 THRESHOLDS = (
-    (source_choice, "MANY_SERIES"),
     (class_binder, "MANY_MATCHES"),
     (store_pages, "MANY_DEVICES"),
     (part_aggregator, "MANY_SPARSE_COLUMNS"),
@@ -24,10 +22,8 @@ THRESHOLDS = (
     (copied_points, "MANY_COPIES"),
     (reader, "LONG_TEXT_BYTES"),
     (chunks, "FEW_RANGES"),
-    (planner, "MANY_SERIES"),
     (series_runs, "FEW_SERIES"),
     (series_runs, "BATCH_SERIES"),
-    (row_scan, "SERIES_OF_A_CALL"),
     (windows, "FEW_PARTS"),
     (windows, "POINTS_PER_WINDOW"),
     (runs, "SKIPPED_POINTS"),

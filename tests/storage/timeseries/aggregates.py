@@ -1,7 +1,6 @@
 """Aggregates over the series of a store."""
 
 import asyncio
-from contextlib import closing
 
 from iotdb_cluster.server.query.aggregate.scan_plan import WantedSeries
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
@@ -9,7 +8,7 @@ from iotdb_cluster.server.query.functions.windows import Grid
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
-from tests.server.query.local_series import by_readers, by_scans, path_of
+from tests.server.query.local_series import ByPoints, by_scans, path_of
 from tests.storage.timeseries.timeseries_model import _ordered
 
 I, D, T = DataType.INT32, DataType.DOUBLE, DataType.TEXT  # noqa: E741
@@ -26,15 +25,14 @@ PLAIN = {
 }
 
 
-def aggregated(store, types, functions, bounds=EVER, windows=None, *, together=True):
+def aggregated(store, types, functions, bounds=EVER, windows=None, *, by_points=False):
     """For each series and function, the results of the windows that have points."""
     wanted = []
     for position, (path, kind) in enumerate(types.items()):
         device, name = split_series(path)
         own = frozenset(functions) - ({Function.SUM} if kind is T else set())
         wanted.append(WantedSeries(position, device, (name, kind), own))
-    with closing(by_scans(store, wanted, bounds) if together else by_readers(store, wanted, bounds, windows)) as reader:
-        found = asyncio.run(reader.aggregate(Grid.of(windows)))
+    found = asyncio.run((ByPoints if by_points else by_scans)(store, wanted, bounds).aggregate(Grid.of(windows)))
     return {
         (path_of(one), function): found[at].result(function).values[found[at].alone.count > 0].tolist()
         for at, one in enumerate(wanted)

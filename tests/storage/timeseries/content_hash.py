@@ -7,7 +7,7 @@ import numpy as np
 
 from iotdb_cluster.errors import FileDamaged
 from iotdb_cluster.storage.timeseries.memory.deletions import NOTHING_DELETED
-from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader
+from iotdb_cluster.storage.timeseries.read.series_scan import SeriesScan
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.schema import TimeseriesSchema
 
@@ -40,7 +40,7 @@ def _described(schema: TimeseriesSchema) -> bytes:
     return f"series {schema.path} {kinds} {schema.props}\n".encode()
 
 
-def _points_digest(reader: SeriesReader) -> bytes:
+def _points_digest(reader: SeriesScan) -> bytes:
     # Times and values have hashes of their own, so that the borders of batches do not matter.
     all_times, all_values = hashlib.sha256(), hashlib.sha256()
     while True:

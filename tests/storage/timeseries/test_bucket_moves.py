@@ -11,7 +11,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from iotdb_cluster.errors import Busy
-from iotdb_cluster.server.query.aggregate.aggregators import LAST_FUNCTIONS
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing, total
@@ -33,7 +32,7 @@ from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
 from tests.storage.timeseries.aggregates import PLAIN, aggregated
 from tests.storage.timeseries.timeseries_disk import Crash, MemoryDisk
-from tests.storage.timeseries.timeseries_model import block, create, path_matches, read_all
+from tests.storage.timeseries.timeseries_model import block, create, last_point, path_matches, read_all
 
 pytestmark = pytest.mark.slow
 
@@ -366,12 +365,13 @@ class World:
         assert list(types) == sorted(row.path for row in store.schema.listed(DATABASE, listing))
         assert len(types) == total(store.schema.listed(DATABASE, replace(listing, summed_level=1)))
         first, last = self.random.choice([(LEAST_TIME, GREATEST_TIME), sorted(self.random.choices(range(13), k=2))])
-        functions = self.random.choice([frozenset(PLAIN), LAST_FUNCTIONS, frozenset({Function.COUNT})])
+        of_last = frozenset({Function.LAST_VALUE, Function.MAX_TIME})
+        functions = self.random.choice([frozenset(PLAIN), of_last, frozenset({Function.COUNT})])
         expected = {}
         for path, (data_type, points) in group.series.items():
             assert sorted(points.items()) == read_all(store, path), path
             inside = sorted(point for point in points.items() if first <= point[0] <= last)
-            assert max(inside, default=None) == store.reads.last_point(path, data_type, first, last), path
+            assert max(inside, default=None) == last_point(store, path, data_type, first, last), path
             expected |= {(path, function): [PLAIN[function](inside)] if inside else [] for function in functions}
         assert not types or expected == aggregated(store, types, functions, (first, last))
 

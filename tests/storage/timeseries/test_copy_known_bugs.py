@@ -17,7 +17,7 @@ from tests.storage.timeseries.replicas import Source, copy
 from tests.storage.timeseries.test_copies import DAYS, DEVICES, Absence, day, files_of, replica, rewrite_all
 from tests.storage.timeseries.test_period_checksums import total_of
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
-from tests.storage.timeseries.timeseries_model import block, create, read_all, sparse_block
+from tests.storage.timeseries.timeseries_model import block, create, last_point, read_all, sparse_block
 
 NEGATIVE_NAN = struct.unpack(">d", bytes.fromhex("fff8000000000000"))[0]
 NAN_WITH_PAYLOAD = struct.unpack(">d", bytes.fromhex("7ffc000000000000"))[0]
@@ -251,9 +251,9 @@ def test_readers_get_the_new_points_after_a_copy_without_a_restart():
     series = f"{DEVICES[0]}.s"
 
     def answers():
-        last_point = store.reads.last_point(series, DataType.INT32, LEAST_TIME, GREATEST_TIME)
+        newest = last_point(store, series, DataType.INT32, LEAST_TIME, GREATEST_TIME)
         return (
-            last_point,
+            newest,
             store.reads.value_at(series, 5),
             store.reads.value_at(series, 105),
             len(read_all(store, series)),

@@ -16,6 +16,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from iotdb_cluster.errors import Corruption, FileDamaged, StorageFailure
+from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.jobs.check import damage_in
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
@@ -28,6 +29,7 @@ from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import DeletePlan, DeleteStorageGroupPlan, DeleteTimeseriesPlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import DataType
 from tests.storage.logstore.look_ups import fail_look_ups
+from tests.storage.timeseries.aggregates import aggregated
 from tests.storage.timeseries.content_hash import indexed_files
 from tests.storage.timeseries.timeseries_disk import Crash
 from tests.storage.timeseries.timeseries_model import create, read_all, tablet
@@ -270,8 +272,8 @@ def test_damage_that_no_start_reads_is_found_by_the_check(bench: Any) -> None:
 
 
 def test_a_file_is_mapped_to_memory_once_it_was_checked(bench: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    bench.device("root.sg.d", a=D)
-    bench.write(tablet("root.sg.d", {"a": (D, [1.0, 2.0])}, [1, 2]))
+    bench.device("root.sg.d", a=D, b=D)
+    bench.write(tablet("root.sg.d", {"a": (D, [1.0, 2.0]), "b": (D, [3.0, 4.0])}, [1, 2]))
     bench.flush()
     bench.reopen()
     mapped: list[str] = []
@@ -279,7 +281,7 @@ def test_a_file_is_mapped_to_memory_once_it_was_checked(bench: Any, monkeypatch:
     assert [(1, 1.0), (2, 2.0)] == read_all(bench.store, "root.sg.d.a")
     assert [] == mapped
     assert 1 == checked_blocks(bench.store)
-    assert [(1, 1.0), (2, 2.0)] == read_all(bench.store, "root.sg.d.a")
+    assert [(1, 3.0), (2, 4.0)] == read_all(bench.store, "root.sg.d.b")
     assert 1 == len(mapped)
     assert bench.store.health.damage is None
 
@@ -450,7 +452,7 @@ def test_damage_is_noticed_by_a_query_that_needs_only_the_statistics_of_a_file(
     data = bench.disk.files[path]
     data[data.index(b"iotdb_cluster.statistics") + 40 if is_inside else -1] ^= 4
     with pytest.raises(FileDamaged, match=path):
-        bench.store.reads.open_series("root.sg.d.a").next_piece().statistics(["least"])
+        aggregated(bench.store, {"root.sg.d.a": I}, [Function.MIN_VALUE])
     assert bench.store.health.damage is not None and path == bench.store.health.damage.path
 
 

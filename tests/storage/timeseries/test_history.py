@@ -5,18 +5,15 @@ from collections import Counter
 from dataclasses import replace
 from random import Random
 
-import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from iotdb_cluster.errors import JobFailed
 from iotdb_cluster.protocol.payloads.plans import decode_plan
-from iotdb_cluster.server.query.aggregate.aggregators import LAST_FUNCTIONS
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.server.query.functions.windows import Windows
-from iotdb_cluster.server.query.predicates import AllOf, AnyOf, value_test
-from iotdb_cluster.server.query.scan.row_scan import skip_unmatched
+from iotdb_cluster.server.query.predicates import value_test
 from iotdb_cluster.storage.timeseries.jobs import proof
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
@@ -28,7 +25,7 @@ from tests.sim.bugs.cluster.bugs import BUGS
 from tests.storage.timeseries.aggregates import EVER, PLAIN, D, I, T, aggregated
 from tests.storage.timeseries.conftest import DIRECTORY, Bench
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
-from tests.storage.timeseries.timeseries_model import comparable, create, fulfils, read_all, tablet
+from tests.storage.timeseries.timeseries_model import comparable, create, fulfils, last_point, read_all, tablet
 from tests.storage.timeseries.turning_world import TurningWorld
 from tests.storage.timeseries.world import World
 from tests.upgrade.old_stores import old_files, old_notes, old_store
@@ -152,8 +149,10 @@ class Plant(World):
                 step, gap, bounds = HOUR * random.randint(2, 4), 2 * gap, (bounds[0] // HOUR * HOUR, bounds[1])
             windows = Windows(*bounds, step - gap, step)
             spans = [(at, min(bounds[1], at + windows.unit - 1)) for at in range(bounds[0], bounds[1] + 1, step)]
-        functions = random.choice([LAST_FUNCTIONS, {Function.COUNT}, set(PLAIN), OF_HOURS, OF_HOURS])
-        found = aggregated(self.store, types, functions, bounds, windows, together=random.random() < 0.7)
+        functions = random.choice(
+            [{Function.LAST_VALUE, Function.MAX_TIME}, {Function.COUNT}, set(PLAIN), OF_HOURS, OF_HOURS]
+        )
+        found = aggregated(self.store, types, functions, bounds, windows)
         for (path, function), results in found.items():
             points = sorted(self.model.points[path].items())
             groups = [[point for point in points if first <= point[0] <= last] for first, last in spans]
@@ -176,25 +175,6 @@ class Plant(World):
         own = random.choice((own, Not(own), own.left))
         expected = [point for point in sorted(points[at].items()) if fulfils(own, *point)]
         assert comparable(expected) == comparable(read_all(self.store, paths[at], own)), (device, own)
-
-        terms, kind = (test_of(0), test_of(1)), random.choice((AllOf, AnyOf))
-
-        def rows(series):
-            def holds(term, time):
-                return time in series[term.position] and fulfils(term.test, time, series[term.position][time])
-
-            times = sorted({*series[0], *series[1]})
-            times = [time for time in times if (all if kind is AllOf else any)(holds(term, time) for term in terms)]
-            return repr([[time, *[each.get(time) for each in series]] for time in times])
-
-        readers = dict(enumerate(map(self.store.reads.open_series, paths)))
-        skip_unmatched(readers, kind(terms))
-        read = [
-            dict(zip(*[each.tolist() for each in reader.next_batch(10**6)], strict=True)) for reader in readers.values()
-        ]
-        for reader in readers.values():
-            reader.close()
-        assert rows(points) == rows(read), (device, terms)
 
 
 def played(seed, steps=70):
@@ -305,26 +285,23 @@ def test_expired_partitions_are_dropped_whole_and_nothing_is_written(decoded):
     assert ({span: name for span, name in before.items() if span[0] >= 256}, []) == (files_of(bench), decoded)
 
 
-@pytest.mark.parametrize("together", [False, True])
-def test_statistics_answer_aggregates_except_where_points_overlap(decoded, together):
+@pytest.mark.parametrize("is_flushed", [False, True])
+def test_statistics_answer_aggregates_except_where_points_overlap(decoded, is_flushed):
     bench = loaded()
     decoded.clear()
-    assert [499_500] == aggregated(bench.store, SERIES, set(PLAIN), together=together)["root.sg.d.s", Function.SUM]
+    assert [499_500] == aggregated(bench.store, SERIES, set(PLAIN))["root.sg.d.s", Function.SUM]
     assert [] == decoded
     bench.write(rows("d", [5, 700], shift=7))
-    if not together:
+    if is_flushed:
         bench.flush()
-    assert [499_514] == aggregated(bench.store, SERIES, set(PLAIN), together=together)["root.sg.d.s", Function.SUM]
+    assert [499_514] == aggregated(bench.store, SERIES, set(PLAIN))["root.sg.d.s", Function.SUM]
     assert {0, 640} == {first - first % 128 for first in decoded}
 
 
-def test_a_value_filter_decodes_only_the_parts_that_may_match_also_of_other_series(decoded):
+def test_a_value_filter_decodes_only_the_parts_that_may_match(decoded):
     bench, test = loaded(), value_test(0, I, CompareOp.EQ, 300)
     decoded.clear()
     assert [(300, 300)] == read_all(bench.store, "root.sg.d.s", test.test)
-    readers = dict(enumerate(map(bench.store.reads.open_series, ["root.sg.e.s", "root.sg.f.t"])))
-    skip_unmatched(readers, test)
-    np.testing.assert_array_equal(readers[1].next_batch(1000)[0], np.arange(256, 384))
     assert {256} == set(decoded)
 
 
@@ -333,8 +310,8 @@ def test_the_last_point_needs_no_old_partition_even_if_that_has_the_newest_versi
     bench.write(rows("d", range(0, 800, 50)))
     bench.flush()
     decoded.clear()
-    assert (999, 999) == bench.store.reads.last_point("root.sg.d.s", I, *EVER)
-    assert 1 == len(decoded)
+    assert (999, 999) == last_point(bench.store, "root.sg.d.s", I, *EVER)
+    assert [] == decoded, "the statistics have the last value"
 
 
 def test_files_of_format_3_get_statistics():

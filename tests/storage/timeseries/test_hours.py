@@ -84,9 +84,9 @@ def decoded(monkeypatch):
     return found
 
 
-def answers(bench, windows, functions=OF_HOURS, bounds=None, *, together=True):
+def answers(bench, windows, functions=OF_HOURS, bounds=None, *, by_points=False):
     bounds = bounds or (windows.start, windows.end)
-    return aggregated(bench.store, SERIES, functions, bounds, windows, together=together)
+    return aggregated(bench.store, SERIES, functions, bounds, windows, by_points=by_points)
 
 
 def assert_same(expected, found):
@@ -117,7 +117,7 @@ def test_windows_of_whole_hours_decode_nothing(with_and_without, decoded, window
     found = answers(new, windows, bounds=bounds)
     assert set() == decoded
     assert_same(answers(old, windows, bounds=bounds), found)
-    assert_same(found, answers(new, windows, bounds=bounds, together=False))
+    assert_same(found, answers(new, windows, bounds=bounds, by_points=True))
 
 
 def test_a_repeated_query_finds_its_hours_in_the_cache(monkeypatch):
@@ -127,12 +127,6 @@ def test_a_repeated_query_finds_its_hours_in_the_cache(monkeypatch):
     assert_same(first, answers(bench, windows))
 
 
-def test_a_single_series_decodes_nothing(with_and_without, decoded):
-    answers(with_and_without[0], DAYS, together=False)
-    assert set() == decoded
-
-
-@pytest.mark.parametrize("together", [False, True])
 @pytest.mark.parametrize(
     ("windows", "functions"),
     [
@@ -143,11 +137,11 @@ def test_a_single_series_decodes_nothing(with_and_without, decoded):
     ],
     ids=["half an hour east", "90 minutes", "an early end", "first and last value"],
 )
-def test_other_queries_decode_the_points(with_and_without, decoded, windows, functions, together):
+def test_other_queries_decode_the_points(with_and_without, decoded, windows, functions):
     new, old = with_and_without
-    found = answers(new, windows, functions, together=together)
+    found = answers(new, windows, functions)
     assert {0, 1, 2} == decoded
-    assert_same(answers(old, windows, functions, together=together), found)
+    assert_same(answers(old, windows, functions), found)
 
 
 @pytest.mark.parametrize(
@@ -168,7 +162,7 @@ def test_only_parts_with_deleted_or_replaced_points_are_decoded(decoded, plan, t
     found = answers(new, DAYS)
     assert touched == decoded
     assert_same(answers(old, DAYS), found)
-    assert_same(found, answers(new, DAYS, together=False))
+    assert_same(found, answers(new, DAYS, by_points=True))
 
 
 def test_only_devices_with_enough_points_have_hours(bench_over, decoded):

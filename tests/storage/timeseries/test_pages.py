@@ -106,7 +106,7 @@ def test_a_reader_keeps_only_the_files_of_its_own_state():
     late = bench.data_paths[-1]
     settle(bench)
     assert (True, False) == (oldest in bench.disk.files, late in bench.disk.files)
-    assert ALL_TIMES == reader.next_batch(1_000)[0].tolist()
+    assert ALL_TIMES == [time for times in iter(lambda: reader.next_batch(1_000)[0].tolist(), []) for time in times]
     reader.close()
     assert oldest not in bench.disk.files
 

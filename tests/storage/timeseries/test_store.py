@@ -20,6 +20,8 @@ from iotdb_cluster.errors import (
 from iotdb_cluster.storage.columns.blocks import joined
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
+from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
+from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import (
     ChangePropertiesPlan,
@@ -36,7 +38,7 @@ from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurem
 from tests.counting import calls_in, lines_in
 from tests.storage.timeseries.content_hash import content_hash
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
-from tests.storage.timeseries.timeseries_model import create, read_all, tablet
+from tests.storage.timeseries.timeseries_model import create, last_point, read_all, tablet
 
 I, D, T = DataType.INT32, DataType.DOUBLE, DataType.TEXT  # noqa: E741
 
@@ -524,23 +526,8 @@ def test_a_reader_keeps_the_state_in_which_it_was_opened(bench: Any) -> None:
     assert [(7, -7)] == read_all(bench.store, "root.sg.d.s")
 
 
-@pytest.mark.parametrize("is_flushed", [True, False])
-def test_long_texts_make_short_batches(bench: Any, is_flushed: bool) -> None:
-    bench.device("root.sg.d", t=T)
-    texts = [b"x" * 10, b"y" * 400, b"z" * 10, b"", b"w" * 90, b"v"]
-    bench.write(tablet("root.sg.d", {"t": (T, texts)}, list(range(6))))
-    if is_flushed:
-        bench.flush()
-    reader = bench.store.reads.open_series("root.sg.d.t")
-    lengths = []
-    while len(batch := reader.next_batch(4, max_bytes=300)[1]):
-        lengths.append([len(text) for text in batch])
-    assert [[10], [400], [10, 0, 90], [1]] == lengths
-
-
 def test_an_unknown_series_has_nothing_to_read(bench: Any) -> None:
     reader = bench.store.reads.open_series("root.sg.d.s")
-    assert reader.data_type is None
     assert ([], []) == tuple(array.tolist() for array in reader.next_batch(5))
     assert bench.store.reads.value_at("root.sg.d.s", 5) is None
 
@@ -609,7 +596,7 @@ def test_what_a_series_costs_to_read_does_not_grow_with_the_series_of_its_device
             bench.write(*[InsertPlan(time, "root.sg.d", shape, ("1",) * len(shape)) for time in range(3)])
             assert [(time, 1) for time in range(3)] == read_all(bench.store, "root.sg.d.s2")
             cost.append(lines_in(partial(read_all, bench.store, "root.sg.d.s2")))
-            cost.append(lines_in(partial(bench.store.reads.last_point, "root.sg.d.s2", I, 0, 2)))
+            cost.append(lines_in(partial(last_point, bench.store, "root.sg.d.s2", I, 0, 2)))
     assert costs[4] == costs[400]
 
 
@@ -641,12 +628,14 @@ def test_a_file_is_opened_once_however_many_of_its_series_are_read(
         bench.flush()
         disk.views = 0
         reads.clear()
+        scan = DeviceScan(["root.sg.d"], None, 0, 9, RowChoice.WITH_VALUES)
+        assert count == len(bench.store.reads.scanner(scan, lambda: None).page(PageLimits(10**6, 0)).columns)
         readers = [bench.store.reads.open_series(f"root.sg.d.{name}") for name in names]
         assert all([0, 1, 2] == reader.next_batch(10)[0].tolist() for reader in readers)
-        assert all((2, 1) == bench.store.reads.last_point(f"root.sg.d.{name}", I, 0, 9) for name in names)
+        assert all((2, 1) == last_point(bench.store, f"root.sg.d.{name}", I, 0, 9) for name in names)
         assert all(1 == bench.store.reads.value_at(f"root.sg.d.{name}", 1) for name in names)
         assert 1 == disk.views
-        assert len(reads) <= 2 + count // 10, "columns of few rows are decoded together"
+        assert 2 == len(reads), "the times and the columns are each decoded at once"
         costs[count] = lines_in(partial(read_all, bench.store, "root.sg.d.s3"))
     assert costs[4] == costs[400]
 
@@ -667,7 +656,7 @@ def test_files_without_a_value_of_a_series_are_not_read_for_it(bench: Any, monke
     monkeypatch.setattr(
         FileReader, "_read", lambda reader, *args: read_files.add(reader.file.name) or read(reader, *args)
     )
-    assert (0, 7) == bench.store.reads.last_point("root.sg.d.alarm", I, 0, 9)
+    assert (0, 7) == last_point(bench.store, "root.sg.d.alarm", I, 0, 9)
     assert 7 == bench.store.reads.value_at("root.sg.d.alarm", 0)
     assert [(0, 7)] == read_all(bench.store, "root.sg.d.alarm")
     assert 1 == len(read_files)

@@ -5,7 +5,6 @@ import pyarrow as pa
 import pytest
 
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.server.query.aggregate.aggregators import LAST_FUNCTIONS
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.storage.columns import coded_texts
 from iotdb_cluster.storage.columns.arrow_arrays import column_from_arrow
@@ -16,7 +15,7 @@ from iotdb_cluster.types.plans import DeletePlan
 from tests.server.query.local_series import within
 from tests.storage.timeseries.aggregates import EVER, D, T, aggregated
 from tests.storage.timeseries.test_device_scan import scanned_rows
-from tests.storage.timeseries.timeseries_model import block, read_all, tablet
+from tests.storage.timeseries.timeseries_model import block, last_point, read_all, tablet
 
 DEVICE, EVENT = "root.sg.d", "root.sg.d.event"
 ROWS = 600
@@ -68,14 +67,13 @@ def test_a_scan_decodes_only_the_strings_of_its_rows(events, made, choice, time,
 def test_a_reader_of_one_series_decodes_only_the_strings_of_its_times(events, made):
     assert [(20, b"e20"), (21, b"e21")] == read_all(events.store, EVENT, within(20, 21))
     assert b"e30" == events.store.reads.value_at(EVENT, 30)
-    assert (599, b"e599") == events.store.reads.last_point(EVENT, T, *EVER)
+    assert (599, b"e599") == last_point(events.store, EVENT, T, *EVER)
     assert [b"e20", b"e21", b"e30", b"e599"] == made
 
 
-@pytest.mark.parametrize("together", [False, True])
-@pytest.mark.parametrize("functions", [LAST_FUNCTIONS, {Function.COUNT, Function.LAST_VALUE}])
-def test_the_last_value_decodes_one_string(events, made, functions, together):
-    found = aggregated(events.store, {EVENT: T}, functions, together=together)
+@pytest.mark.parametrize("functions", [{other, Function.LAST_VALUE} for other in (Function.MAX_TIME, Function.COUNT)])
+def test_the_last_value_decodes_one_string(events, made, functions):
+    found = aggregated(events.store, {EVENT: T}, functions)
     assert [b"e599"] == found[EVENT, Function.LAST_VALUE]
     assert [b"e599"] == made
 

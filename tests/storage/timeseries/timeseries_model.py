@@ -12,10 +12,13 @@ from iotdb_cluster.errors import RequestError, RowsNotWritten
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.storage.columns.blocks import DeviceRows, block_of, rows_of
 from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.columns.values import array_of
+from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.block import PLAIN_KINDS, Block, CellList
 from iotdb_cluster.types.filters import And, Compare, CompareOp, FilterKind, GroupByWindows, Not, Or
+from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.plans import (
     BlockPlan,
     ChangePropertiesPlan,
@@ -367,6 +370,14 @@ def read_all(store: GroupStore, path: str, condition: Any = None, together: int 
         if not len(times):
             return found
         found.extend(zip(times.tolist(), values.tolist(), strict=True))
+
+
+def last_point(store: GroupStore, path: str, data_type: DataType, first: int, last: int) -> tuple[int, Any] | None:
+    """The last point of a series between two times, as SELECT LAST finds it."""
+    device, name = split_series(path)
+    points = LastPoints(SeriesTable.of_column([device], (name, data_type)))
+    LastPointSearch(points, store.reads.open_devices, first, last, lambda: None).run(np.arange(1))
+    return (points.times.item(0), points.values[data_type].item(0)) if points.is_found[0] else None
 
 
 def comparable(points: list[tuple[int, Any]]) -> list[tuple[int, str]]:

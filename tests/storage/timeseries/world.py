@@ -40,6 +40,7 @@ from tests.storage.timeseries.timeseries_model import (
     comparable,
     create,
     fulfils,
+    last_point,
     read_all,
     sparse_block,
     tablet,
@@ -335,7 +336,7 @@ class World:
             for time in [*list(points)[:2], 5]:
                 assert repr(points.get(time)) == repr(self.store.reads.value_at(path, time)), (path, time)
                 last = max((pair for pair in points.items() if pair[0] <= time), default=None, key=lambda pair: pair[0])
-                assert repr(last) == repr(self.store.reads.last_point(path, self.model.types[path], -(1 << 63), time))
+                assert repr(last) == repr(last_point(self.store, path, self.model.types[path], -(1 << 63), time))
         if self.job is None:
             snapshot = self.store.snapshots.take()
             named = {file.path for file in snapshot.files}

@@ -1,39 +1,24 @@
-"""Builds the aggregators that compute a plan: from readers of single series, device scans, or streams of rows.
-
-A `SourceChoice` decides which of the three is used for each data group.
-"""
+"""Builds the aggregators that compute a plan with device scans."""
 
 from collections.abc import Mapping, Sequence
-from contextlib import closing
 from functools import partial
 from typing import Any
-
-import structlog
 
 from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan
 from iotdb_cluster.server.query.aggregate.aggregators import (
     Aggregator,
     ConcurrentAggregator,
     SequentialAggregator,
-    SeriesAggregator,
-    WindowsOfSeries,
-    stored_aggregator,
 )
 from iotdb_cluster.server.query.aggregate.scan_aggregator import ScanAggregator
 from iotdb_cluster.server.query.aggregate.scan_plan import Members, PlannedScan, WantedSeries, planned_scans
-from iotdb_cluster.server.query.aggregate.source_choice import ReadPath, SourceChoice
 from iotdb_cluster.server.query.functions.partial_aggregates import SeriesAggregates
-from iotdb_cluster.server.query.functions.windows import Grid, Windows
+from iotdb_cluster.server.query.functions.windows import Grid
 from iotdb_cluster.server.query.predicates import Predicate
 from iotdb_cluster.server.query.scan.devices import DeviceCursor
 from iotdb_cluster.server.query.scan.routes import RouteFinder
-from iotdb_cluster.server.query.scan.row_scan import scan_rows
 from iotdb_cluster.server.query.scan.scan_conditions import ScanCondition, scan_condition
 from iotdb_cluster.server.query.scan.sources import Sources
-from iotdb_cluster.types.identity import GroupId
-from iotdb_cluster.types.schema import DataType
-
-log = structlog.get_logger()
 
 Point = tuple[int, Any]
 """A timestamp and a value."""
@@ -46,8 +31,7 @@ async def aggregate_once(
 
     The results for all windows must fit in memory.
     """
-    with closing(aggregator_of(sources, plan, condition, grid.windows)) as aggregator:
-        return await aggregator.aggregate(grid)
+    return await aggregator_of(sources.finder, plan, condition).aggregate(grid)
 
 
 async def last_points(sources: Sources, plan: AggregatePlan, condition: Predicate | None) -> list[Point | None]:
@@ -85,40 +69,11 @@ def _by_scans(finder: RouteFinder, scans: Sequence[PlannedScan], condition: Scan
     return ScanAggregator(partial(DeviceCursor, finder), scans, condition, finder.context.count_strings)
 
 
-def aggregator_of(
-    sources: Sources, plan: AggregatePlan, condition: Predicate | None, windows: Windows | None
-) -> Aggregator:
-    """Build an aggregator for the points at which a condition is true.
+def aggregator_of(finder: RouteFinder, plan: AggregatePlan, condition: Predicate | None) -> Aggregator:
+    """Build an aggregator for the points at which a condition is true. Scans must be able to test all of it.
 
-    It consists of one aggregator for each data group, and these run concurrently. Only device scans can compute windows
-    that overlap.
+    It consists of one aggregator for each data group, and these run concurrently.
     """
-    context = sources.context
-    grid = Grid.of(windows)
-    choice = SourceChoice(sources, plan, condition, grid)
-    # Between two batches of windows, the rows of all series stay open.
-    is_one_batch = next(grid.blocks(max(1, len(plan.calls)))).count == grid.count
-    may_be_divided = grid.count > 1 and DataType.TEXT in plan.data_types
-    stream_count = 1 if is_one_batch and not may_be_divided else len(plan.wanted)
-
-    def by_rows(at: int) -> Aggregator:
-        begin = partial(scan_rows, sources, plan.series, choice.condition, [at], stream_count=stream_count)
-        return SeriesAggregator(begin, at, plan.series[at].data_type, plan.wanted[at], context)
-
-    def by_reader(at: int) -> Aggregator:
-        series = plan.series[at]
-        asked = WindowsOfSeries(series.path, series.data_type, choice.filters.of(at), plan.wanted[at])
-        read, last_point = partial(sources.read, series), partial(sources.last_point, series)
-        return stored_aggregator(asked, at, windows, read, last_point, context)
-
-    def of_group(group: GroupId) -> Aggregator:
-        path = choice.path_of(group)
-        if path is ReadPath.READERS:
-            return SequentialAggregator([*map(by_reader, plan.groups[group])])
-        if path is ReadPath.SCAN:
-            return _by_scans(sources.finder, plan.scans_of(group), scan_condition(choice.condition, plan.series))
-        if choice.suits_readers:
-            log.info("aggregates_fall_back_to_points", group=group, why="a scan cannot test the condition")
-        return SequentialAggregator([*map(by_rows, plan.groups[group])])
-
-    return ConcurrentAggregator([*map(of_group, plan.groups)])
+    scanned = scan_condition(condition, plan.series)
+    assert scanned.is_whole, "the planner has asked `can_scan_aggregates`"
+    return ConcurrentAggregator([_by_scans(finder, plan.scans_of(group), scanned) for group in plan.groups])

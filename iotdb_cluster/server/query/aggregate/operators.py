@@ -14,7 +14,7 @@ import numpy as np
 
 from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan, StoredCall
 from iotdb_cluster.server.query.aggregate.aggregators import Aggregator
-from iotdb_cluster.server.query.context import BatchTooLarge, Guard
+from iotdb_cluster.server.query.context import Guard
 from iotdb_cluster.server.query.functions.aggregates import accumulator, arguments_of, check_exact, prefer_numbers
 from iotdb_cluster.server.query.functions.evaluation import Batch, Layout
 from iotdb_cluster.server.query.functions.evaluator import Evaluator, PartSize
@@ -66,23 +66,13 @@ def combine_aggregates(
     aggregator = aggregator_for(plan, condition)
 
     async def rows_of(block: Grid) -> Rows:
-        nonlocal aggregator
         guard.check()
-        try:
-            found = await aggregator.aggregate(block)
-        except BatchTooLarge:
-            # The parts of the block need the points that the readers have passed.
-            aggregator.close()
-            aggregator = aggregator_for(plan, time_range(block.first, grid.last, condition))
-            raise
+        found = await aggregator.aggregate(block)
         columns = await results_of(aggregator_for, plan, condition, block, rules, found)
         lasts = block.lasts()
         return Rows(lasts if shows_last else block.starts(), (*columns, Column(lasts)))
 
-    def close() -> None:
-        aggregator.close()
-
-    return Computed((*plan.data_types, DataType.INT64), window_steps(guard, grid, len(plan.calls), rows_of), close)
+    return Computed((*plan.data_types, DataType.INT64), window_steps(guard, grid, len(plan.calls), rows_of))
 
 
 async def results_of(
@@ -108,8 +98,7 @@ async def results_of(
             is_number = value_test(at, plan.series[at].data_type, CompareOp.LTEQ, inf)
             alone = AggregatePlan(plan.series, [StoredCall(call.function, (at,))])
             within = time_range(grid.first, grid.last, all_of(condition, is_number))
-            with closing(aggregator_for(alone, within)) as aggregator:
-                parts.append((await aggregator.aggregate(grid))[at])
+            parts.append((await aggregator_for(alone, within).aggregate(grid))[at])
         return merged(parts).result(call.function)
 
     columns = []

@@ -51,9 +51,6 @@ class ScanAggregator:
                 aggregates.update(zip(similar.positions, map(SeriesAggregates, repeat(table), count()), strict=False))
         return aggregates
 
-    def close(self) -> None:
-        """Do nothing, because there is nothing to free."""
-
     def _scans(self, planned: PlannedScan, grid: Grid) -> Iterator[DeviceScan]:
         """Yield one scan for each time range of the condition."""
         aggregation = Aggregation(planned.group_of.tolist(), planned.partials, pane_width(grid), origin=grid.first)
@@ -63,7 +60,7 @@ class ScanAggregator:
         for first, last in self._condition.spans:
             yield DeviceScan(
                 devices=planned.devices,
-                measurements=None,
+                measurements=planned.measurements,
                 first=max(first, grid.first),
                 last=min(last, end),
                 rows=rows,

@@ -7,7 +7,7 @@ each group are aggregated together. A group is usually a single device. A *sampl
 that the statement treats alike.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import accumulate, chain, repeat
 from typing import NamedTuple
 
@@ -15,6 +15,7 @@ import numpy as np
 
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.server.query.scan.scan_conditions import ScanCondition
+from iotdb_cluster.server.query.scan.scan_packing import packed
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.frames import ranges
 from iotdb_cluster.storage.columns.runs import Positions
@@ -39,14 +40,6 @@ _MOST_COLUMNS_WITH_STRINGS = SCAN_MAX_PARTIALS // 16
 """The maximum number of columns in a scan of strings. A response has at least one whole row, however long they are.
 
 No column needs 16 partial aggregates, even with those that detect a widened type (`SimilarColumns.probes`).
-"""
-
-_CELLS_PER_SERIES = 4
-_SPARE_CELLS = 1_024
-"""The cells that a scan may have beyond `_CELLS_PER_SERIES` for each wanted series.
-
-A cell is a pair of a device and a column. A response has every column for every device, so devices share a scan only
-while few of these cells are unwanted.
 """
 
 
@@ -132,6 +125,7 @@ class PlannedScan:
         self.columns = [SimilarColumns(own, wanted, size, sum(sizes)) for (_, wanted, size), own in alike.items()]
         lists = [own for similar in self.columns for own in (*similar.partials.values(), *similar.probes)]
         self.partials = tuple(dict.fromkeys(chain.from_iterable(lists)))
+        self.measurements = frozenset([name for name, _ in functions])
 
 
 def partial_functions(functions: Iterable[Function]) -> set[PartialFunction]:
@@ -153,7 +147,8 @@ def planned_scans(wanted: Iterable[WantedSeries], members: Members | None = None
         for begin in range(0, len(of_one), most_columns):
             some = of_one[begin : begin + most_columns]
             alike.setdefault(frozenset([series.key for series in some]), []).append(some)
-    return list(map(PlannedScan, _packed(alike, most_columns), repeat(members)))
+    # No scan gets two lists of one device, because at least one of them fills `most_columns` by itself.
+    return list(map(PlannedScan, packed(alike, most_columns), repeat(members)))
 
 
 def _most_columns(wanted: Sequence[WantedSeries]) -> int:
@@ -163,30 +158,3 @@ def _most_columns(wanted: Sequence[WantedSeries]) -> int:
     functions = chain.from_iterable({series.functions for series in wanted})
     # A column may also need a probe for each type to which a series can be widened.
     return SCAN_MAX_PARTIALS // (len(partial_functions(functions)) + len(NARROWER))
-
-
-def _packed(
-    alike: Mapping[frozenset[ColumnKey], Sequence[Sequence[WantedSeries]]], most_columns: int
-) -> Iterator[list[Sequence[WantedSeries]]]:
-    """Pack devices into scans with limited numbers of columns and unwanted cells, and yield the devices of each scan.
-
-    A device with very many series is split into several lists of series. No scan gets two lists of one device, because
-    at least one of them fills `most_columns` by itself.
-    """
-    devices: list[Sequence[WantedSeries]] = []
-    keys: frozenset[ColumnKey] = frozenset()
-    series_count = 0
-    for own_keys, own_devices in alike.items():
-        own_count = len(own_keys) * len(own_devices)
-        width = len(keys | own_keys)
-        most_cells = _CELLS_PER_SERIES * (series_count + own_count) + _SPARE_CELLS
-        if devices and (width > most_columns or width * (len(devices) + len(own_devices)) > most_cells):
-            yield devices
-            devices = []
-            keys = frozenset()
-            series_count = 0
-        devices += own_devices
-        keys |= own_keys
-        series_count += own_count
-    if devices:
-        yield devices

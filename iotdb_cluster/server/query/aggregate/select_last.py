@@ -1,50 +1,42 @@
 """Computes SELECT LAST, which returns a row for each series with its last point.
 
-If there are many series, they are read and formatted a column at a time.
+The series are read and formatted a column at a time.
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import cache
 from itertools import chain
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 
 from iotdb_cluster.pending import gather
-from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan
-from iotdb_cluster.server.query.aggregate.aggregate_scan import last_points
-from iotdb_cluster.server.query.functions.cast import decimal_text, decimal_texts
-from iotdb_cluster.server.query.functions.partial_aggregates import Function
+from iotdb_cluster.server.query.functions.cast import decimal_texts
 from iotdb_cluster.server.query.operators.streams import Step
 from iotdb_cluster.server.query.operators.string_batches import fitting_steps
-from iotdb_cluster.server.query.predicates import PointFilters, Predicate
+from iotdb_cluster.server.query.predicates import Predicate
 from iotdb_cluster.server.query.rows import Rows
+from iotdb_cluster.server.query.scan.scan_conditions import scan_condition
 from iotdb_cluster.server.query.scan.series_runs import SeriesRun
 from iotdb_cluster.server.query.scan.sources import Sources
-from iotdb_cluster.server.query.selection import KnownSeries, OutputColumn
+from iotdb_cluster.server.query.selection import OutputColumn
 from iotdb_cluster.sql.names import are_words
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.filters import is_time_range, time_bounds
 from iotdb_cluster.storage.columns.frames import Column, ranges
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.columns.values import DECIMALS, Values, object_array
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints
 from iotdb_cluster.types.identity import GroupId
-from iotdb_cluster.types.paths import ROOT, series_path, split_series
-from iotdb_cluster.types.schema import ALIAS, DataType, LogicalType, Properties, TimeseriesSchema
+from iotdb_cluster.types.paths import ROOT, series_path
+from iotdb_cluster.types.schema import ALIAS, DataType, LogicalType, Properties
+from iotdb_cluster.types.spans import Span
 
 TEXT = DataType.TEXT
 COLUMNS = (OutputColumn("Timeseries", TEXT), OutputColumn("Value", TEXT), OutputColumn("DataType", TEXT))
 """The column names of Apache IoTDB. The time of a row is the time of the point."""
-
-MANY_SERIES = 64
-"""The number of series from which whole columns are processed.
-
-Fewer series are faster one by one, because each step on a column has a fixed cost.
-"""
 
 _BLOB = LogicalType.BLOB.name.encode()
 
@@ -67,7 +59,6 @@ class LastSeries:
     """The data group of each series."""
     names: Values
     type_names: Values
-    _plans: dict[GroupId, AggregatePlan] = field(default_factory=dict)
 
     @classmethod
     def of(cls, runs: Sequence[SeriesRun], rules: Rules, aliases: frozenset[str]) -> LastSeries:
@@ -112,17 +103,6 @@ class LastSeries:
         own = np.arange(numbers.start, numbers.stop)
         return LastSeries(self.table.take(own), self.group_of[own], self.names[own], self.type_names[own])
 
-    def plan_of(self, group: GroupId) -> AggregatePlan:
-        """Return the plan that computes `last_value` of each series in a data group."""
-        if group not in self._plans:
-            table, own = self.table, self.group_of == group
-            series = []
-            for device, key in zip(table.device_of[own].tolist(), table.key_of[own].tolist(), strict=True):
-                name, data_type = table.keys[key]
-                series.append(KnownSeries(TimeseriesSchema(series_path(table.devices[device], name), data_type), group))
-            self._plans[group] = AggregatePlan.of_each(series, Function.LAST_VALUE)
-        return self._plans[group]
-
 
 def _shown_name(name: str, props: Properties, aliases: frozenset[str]) -> str:
     """Return the alias of a series if the query used the alias and not the name. Otherwise return the name."""
@@ -145,58 +125,23 @@ def _device_names(devices: Sequence[str], rules: Rules) -> list[bytes]:
     return [_encoded(rules.path_text(device)) for device in devices]
 
 
-def steps_of_few(
-    sources: Sources, plan: AggregatePlan, condition: Predicate | None, rules: Rules, aliases: frozenset[str]
-) -> Iterator[Step]:
-    """Yield async functions that compute the rows of SELECT LAST one series at a time, which suits few series.
-
-    Each series of the plan gets a row if it has a point that meets the condition.
-    """
-
-    async def rows_of(numbers: range) -> Rows:
-        series = plan.series[numbers.start : numbers.stop]
-        part = plan if len(series) == len(plan.series) else AggregatePlan.of_each(series, Function.LAST_VALUE)
-        return await _rows_of_few(sources, part, condition, rules, aliases)
-
-    return fitting_steps(sources.context, len(plan.series), rows_of)
-
-
-async def _rows_of_few(
-    sources: Sources, plan: AggregatePlan, condition: Predicate | None, rules: Rules, aliases: frozenset[str]
-) -> Rows:
-    times: list[int] = []
-    cells: list[tuple[bytes, bytes, bytes]] = []
-    for series, point in zip(plan.series, await last_points(sources, plan, condition), strict=True):
-        if point is not None:
-            times.append(point[0])
-            text = _text_of(point[1])
-            if series.schema.logical_type is LogicalType.BLOB:
-                text = _blob_text(text)
-            path = series.path
-            if series.schema.props:
-                device, name = split_series(path)
-                path = series_path(device, _shown_name(name, series.schema.props, aliases))
-            cells.append((_encoded(rules.path_text(path)), text, series.schema.type_name.encode()))
-    columns = [Column(object_array([row[place] for row in cells])) for place in range(len(COLUMNS))]
-    return Rows(np.array(times, np.int64), tuple(columns))
-
-
-def steps_of_many(sources: Sources, series: LastSeries, condition: Predicate | None) -> Iterator[Step]:
-    """Yield async functions that compute the rows of SELECT LAST a column at a time, which suits many series.
+def last_point_steps(sources: Sources, series: LastSeries, condition: Predicate | None) -> Iterator[Step]:
+    """Yield async functions that compute the rows of SELECT LAST.
 
     Each series gets a row if it has a point that meets the condition. The condition may only concern the time.
     """
+    spans = scan_condition(condition, ()).spans
 
     async def rows_of(numbers: range) -> Rows:
-        return await _rows_of_many(sources, series.part(numbers), condition)
+        return await _last_rows(sources, series.part(numbers), spans)
 
     return fitting_steps(sources.context, len(series.table), rows_of)
 
 
-async def _rows_of_many(sources: Sources, series: LastSeries, condition: Predicate | None) -> Rows:
+async def _last_rows(sources: Sources, series: LastSeries, spans: Sequence[Span]) -> Rows:
     points = LastPoints(series.table, sources.context.count_strings)
     groups = sorted(set(series.group_of.tolist()))  # The first `np.unique` of a process would import `numpy.ma`.
-    await gather([_find_in_group(sources, series, group, condition, points) for group in groups])
+    await gather([_find_in_group(sources, series, group, spans, points) for group in groups])
     texts = _texts_of(points)
     blobs = np.flatnonzero(points.is_found & (series.type_names == _BLOB))
     texts[blobs] = object_array([_blob_text(each) for each in texts[blobs]])
@@ -204,21 +149,16 @@ async def _rows_of_many(sources: Sources, series: LastSeries, condition: Predica
 
 
 async def _find_in_group(
-    sources: Sources, series: LastSeries, group: GroupId, condition: Predicate | None, points: LastPoints
+    sources: Sources, series: LastSeries, group: GroupId, spans: Sequence[Span], points: LastPoints
 ) -> None:
-    own, times = np.flatnonzero(series.group_of == group), PointFilters(condition).of(0)
-    if times is None or is_time_range(times):
-        await sources.find_last_points(group, points, own, *time_bounds(times))
-        return
-    plan = series.plan_of(group)
-    for at, known, point in zip(own.tolist(), plan.series, await last_points(sources, plan, condition), strict=True):
-        if point is not None:
-            points.is_found[at] = True
-            points.times[at], points.values[known.data_type][at] = point
+    lacking = np.flatnonzero(series.group_of == group)
+    for first, last in reversed(spans):
+        await sources.find_last_points(group, points, lacking, first, last)
+        lacking = lacking[~points.is_found[lacking]]
 
 
 def _texts_of(points: LastPoints) -> Values:
-    """Format the values of all found points as strings, as `_text_of` does for one value."""
+    """Format the values of all found points as INSERT accepts them, except that TEXT gets no quotes."""
     table = points.series
     texts = np.full(len(table), b"", object)
     for data_type, every in points.values.items():
@@ -231,15 +171,6 @@ def _texts_of(points: LastPoints) -> Values:
         else:
             texts[own] = values if data_type is TEXT else values.astype(np.bytes_)
     return texts
-
-
-def _text_of(value: Any) -> bytes:
-    """Format a value as INSERT accepts it, except that TEXT gets no quotes."""
-    if isinstance(value, bytes):
-        return value
-    if isinstance(value, np.floating):
-        return decimal_text(float(value), DataType.FLOAT if value.dtype == np.float32 else DataType.DOUBLE).encode()
-    return str(value).lower().encode()
 
 
 def _blob_text(value: bytes) -> bytes:

@@ -436,7 +436,7 @@ class _Batch:
                 own = np.fromiter(map(positions.__getitem__, reader.devices), np.int64)
                 for key, _ in feeds:
                     reader.widened.check_current(key, reader.devices)
-                reader.timeline.choose_measurements(name for (name, _), _ in feeds)
+                reader.choose_measurements(name for (name, _), _ in feeds)
                 chunks = OrderedChunks(reader, self._first, self._last, self._sources.context.check)
                 for places, page in chunks.pages(list(dict.fromkeys(key for key, _ in feeds))):
                     self._add(page, feeds, rows[own[places]])

@@ -12,17 +12,16 @@ from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.fragments.open_rows import OpenRows
 from iotdb_cluster.server.query.fragments.series_checks import check_type
 from iotdb_cluster.server.query.node_parts import NodeParts
-from iotdb_cluster.server.query.operators.reader_memory import ReaderMemory
 from iotdb_cluster.server.query.operators.streams import Computed, Mapped, RowStream
 from iotdb_cluster.server.query.predicates import time_range
 from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.query.scan.row_scan import scan_rows
 from iotdb_cluster.server.query.scan.slot_checks import databases_met
-from iotdb_cluster.server.query.scan.sources import LocalRows, Sources
+from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.storage.columns.filters import check_filter, fulfilled, time_bounds
-from iotdb_cluster.storage.columns.frames import Points
-from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader
+from iotdb_cluster.storage.columns.frames import Column, Points
+from iotdb_cluster.storage.timeseries.read.series_scan import SeriesScan
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import GroupId, NodeId
 from iotdb_cluster.types.paths import nodes_of
@@ -78,11 +77,15 @@ class MirroredReads:
         found = [each.schema for series in catalog.values() for each in series if pattern.matches(each.path)]
         return sorted(found, key=lambda schema: schema.path)
 
-    def local_points(self, asked: OpenSeries, reader: SeriesReader) -> OpenPoints:
-        """Wrap the reader of a local series as `OpenPoints`, which then owns the reader."""
-        context = self._context()
-        rows = LocalRows(asked.data_type, reader, self._node.context.settings.fetch_size, ReaderMemory(context, 1))
-        return _open_points(asked, rows, context)
+    def local_points(self, asked: OpenSeries, scan: SeriesScan) -> OpenPoints:
+        """Wrap the scan of a local series as `OpenPoints`, which then owns the scan."""
+
+        async def next_rows() -> Rows:
+            times, values = scan.next_batch(self._node.context.settings.fetch_size)
+            return Rows(times, (Column(values),))
+
+        steps = (next_rows for _ in iter(lambda: scan.has_more, False))
+        return _open_points(asked, Computed((asked.data_type,), steps, scan.close), self._context())
 
     async def spread_points(self, asked: OpenSeries, condition: Filter | None) -> OpenPoints:
         """Open the points of a series whose database is sharded over several data groups.
@@ -103,7 +106,7 @@ class MirroredReads:
                 check_filter(condition, asked.data_type if series else None)
             sources, times = Sources(finder.finder), time_range(*time_bounds(condition))
             rows = scan_rows(sources, series, times, [0]) if series else Computed(types, ())
-            found = _open_points(asked, Mapped(rows, types, matching, sources.close), context)
+            found = _open_points(asked, Mapped(rows, types, matching), context)
             try:
                 await found.pages.read_ahead_to_end()
             except BaseException:

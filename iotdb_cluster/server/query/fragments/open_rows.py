@@ -1,4 +1,4 @@
-"""The reader behind `openRows`: another node reads its rows page by page."""
+"""The reader behind `querySingleSeries`, and behind `openRows`, which only nodes of format 13 call."""
 
 import threading
 

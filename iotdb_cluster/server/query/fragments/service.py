@@ -12,40 +12,35 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup.groups import is_outvoted_follower
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.replication.runtime import unknown_group
-from iotdb_cluster.errors import Busy, MalformedInput, RequestError
+from iotdb_cluster.errors import Busy, MalformedInput
 from iotdb_cluster.protocol.payloads.schemas import encode_schemas
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.fragments.open_rows import OpenRows
 from iotdb_cluster.server.query.fragments.series_checks import check_series
 from iotdb_cluster.server.query.node_parts import NodeParts
-from iotdb_cluster.server.query.operators.merge import MergeByTime
-from iotdb_cluster.server.query.operators.reader_memory import ReaderMemory
-from iotdb_cluster.server.query.operators.streams import project
-from iotdb_cluster.server.query.predicates import PointFilters, tested_positions
 from iotdb_cluster.server.query.remote import calls
 from iotdb_cluster.server.query.remote.last_point_bytes import encode_last_points
 from iotdb_cluster.server.query.remote.listing_bytes import decode_listing, encode_device_runs, encode_rows
 from iotdb_cluster.server.query.result_bytes import packed_rows
 from iotdb_cluster.server.query.scan.devices import read_page
 from iotdb_cluster.server.query.scan.listings import held_device_runs, held_rows
-from iotdb_cluster.server.query.scan.row_scan import skip_unmatched
+from iotdb_cluster.server.query.scan.routes import RouteFinder
+from iotdb_cluster.server.query.scan.row_scan import scan_rows
 from iotdb_cluster.server.query.scan.scan_checks import check_scan
 from iotdb_cluster.server.query.scan.slot_checks import check_held, check_known, check_readable, slots_here
-from iotdb_cluster.server.query.scan.sources import LocalRows, batch_rows, open_held_devices
+from iotdb_cluster.server.query.scan.sources import Sources, open_held_devices
+from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.sql.statements import ConsistencyLevel
 from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.storage.timeseries.read.extent import Extent
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, PageStrings, fitting_page
-from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.storage.timeseries.schema.listing import Listing
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types import paths
-from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.lost_files import DatabaseChanges
-from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.widening import check_not_widened
+from iotdb_cluster.types.schema import TimeseriesSchema
 
 MAX_SERIES = 100_000
 """The maximum number of series in one call."""
@@ -140,28 +135,21 @@ class Fragments:
         return found
 
     async def open_rows(self, request: calls.RowsRequest) -> calls.RowsPage:
-        """Open a reader and return its first page. The condition and the limit are applied here, to send fewer rows."""
+        """Open a reader and return its first page. The condition and the limit are applied here, to send fewer rows.
+
+        Only nodes of format 13 call this and `next_rows`. Delete both when the minimum format is 14.
+        """
         _check_rows(request)
-        condition, context = request.condition, self._context(request)
+        context, cluster = self._context(request), self._node.cluster
         member = await self._level(request, context.deadline)
-        readers: dict[int, SeriesReader] = {}
-        sources: list[LocalRows] = []
-        memory = ReaderMemory(context, len(request.series), request.max_bytes)
-        filters = PointFilters(condition)
-        # If no value is tested, `limit` rows of each series are enough.
-        count = batch_rows(None if tested_positions(condition) else request.limit)
-        try:
-            for position, (path, data_type) in enumerate(request.series):
-                await check_series(self._node, member, path, data_type, context.deadline)
-                readers[position] = _open_series(member.store, path, data_type, filters.of(position))
-                sources.append(LocalRows(data_type, readers[position], count, memory))
-                check_held(member, slots_here(self._node, member, path))
-            skip_unmatched(readers, condition)
-        except BaseException:
-            for source in sources:
-                source.close()
-            raise
-        stream = project(MergeByTime(sources, memory), condition, range(request.wanted))
+        for path, data_type in request.series:
+            await check_series(self._node, member, path, data_type, context.deadline)
+        if not all(cluster.state.database_of(path) for path, _ in request.series):
+            # A scan finds no rows in a database that this node does not know yet.
+            await cluster.catch_up(context.deadline)
+        series = [KnownSeries(TimeseriesSchema(*each), member.group) for each in request.series]
+        sources = Sources(RouteFinder(self._node, context))
+        stream = scan_rows(sources, series, request.condition, range(request.wanted), request.limit)
         context.has_begun = True
         rows = OpenRows(
             member.group, request.requester, request.query_id, context, stream, request.limit, request.max_bytes
@@ -180,7 +168,7 @@ class Fragments:
         """
         is_last = True
         try:
-            page, is_last = rows.next_page(batch_rows(max(1, max_rows)), self._node.result_page_bytes, deadline)
+            page, is_last = rows.next_page(max(1, max_rows), self._node.result_page_bytes, deadline)
         finally:
             if is_last:
                 self._node.readers.mark_ended(reader)
@@ -240,19 +228,6 @@ def _check_rows(request: calls.RowsRequest) -> None:
         raise MalformedInput(f"openRows: a limit of {request.max_bytes} bytes, expected 1 or more")
     for path, _ in request.series:
         paths.check_series(path)
-
-
-def _open_series(store: GroupStore, path: str, data_type: DataType, condition: Filter | None) -> SeriesReader:
-    """Open a reader for a series.
-
-    Raises if the series was widened, or deleted and created again with another type, after the caller looked it up.
-    """
-    reader = store.reads.open_series(path, condition)
-    if reader.data_type not in (None, data_type):
-        reader.close()
-        check_not_widened(path, data_type, reader.data_type)
-        raise RequestError(f"{path} was created again with another type than {data_type.name}: repeat the query")
-    return reader
 
 
 async def _encoded_listing(

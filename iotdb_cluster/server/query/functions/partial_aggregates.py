@@ -17,7 +17,6 @@ from iotdb_cluster.server.query.functions.windows import Grid, Groups
 from iotdb_cluster.storage.columns.frames import Column, Points
 from iotdb_cluster.storage.columns.runs import PARTIALS, Positions, Runs, with_quiet_nans
 from iotdb_cluster.storage.columns.values import NUMBERS, TIME, Times, Values, blank, text_bytes_of
-from iotdb_cluster.storage.timeseries.read.pieces import WholePart
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
 
@@ -119,13 +118,6 @@ class PartialAggregates:
             runs = Runs(begins, ends)
             found = {name: runs.reduced(name, values) for name in self.partials}
             self.merge(at, ends - begins, times[begins], times[ends - 1], found)
-
-    def add_part(self, at: int, part: WholePart) -> None:
-        """Add a part of a file (the rows of one device in one row group) that lies wholly in window `at`.
-
-        Only what the functions need is read.
-        """
-        self.merge(np.array([at]), *part.statistics(list(self.partials))[1:])
 
     def merge(self, at: Positions, counts: Positions, first: Times, last: Times, found: Mapping[str, Values]) -> None:
         """Merge in the partial aggregates of other points: their counts, first and last times, and values by name.

@@ -19,7 +19,7 @@ from iotdb_cluster.server.query.aggregate.operators import (
     combine_aggregates,
     window_steps,
 )
-from iotdb_cluster.server.query.aggregate.source_choice import has_many_series, uses_partial_aggregates
+from iotdb_cluster.server.query.aggregate.source_choice import can_scan_aggregates
 from iotdb_cluster.server.query.aggregate.weighted import WeightedAggregator
 from iotdb_cluster.server.query.functions.calendar import Calendar
 from iotdb_cluster.server.query.functions.evaluation import needs_all_rows
@@ -172,8 +172,8 @@ class AggregatePlanner:
             blocks = grid.blocks(_column_count(scope))
             return Computed(_types_of(scope), (partial(self._with_weighted, scope, each, inputs) for each in blocks))
         plan, condition = scope.pushed_calls, all_of(self._times, scope.pushed[0])
-        if plan is not None and uses_partial_aggregates(plan, condition, grid):
-            aggregators = partial(aggregator_of, self._sources, windows=grid.windows)
+        if plan is not None and can_scan_aggregates(plan, condition):
+            aggregators = partial(aggregator_of, self._sources.finder)
             return combine_aggregates(
                 aggregators, plan, condition, grid, scope.rules, self._context, shows_last=self._shows_last
             )
@@ -270,15 +270,13 @@ class AggregatePlanner:
         return self._read_ahead(inputs, parts)
 
     def _read_ahead(self, inputs: list[Input], parts: Sequence[Scope]) -> list[Input]:
-        """Make the inputs read ahead with device scans, if there are many and each has the series of one device.
+        """Make the inputs read ahead with device scans, if there are several and each has the series of one device.
 
         The condition on time must also be a single range.
         """
         devices = [{split_series(series.path)[0] for series in part.series} for part in parts]
         scanned = scan_condition(self._times, ())
-        if not has_many_series(len(parts)):
-            return inputs
-        if len(scanned.spans) != 1 or max(map(len, devices)) > 1:
+        if len(parts) < 2 or len(scanned.spans) != 1 or max(map(len, devices)) > 1:
             return inputs
         reads = [
             DeviceRead(device, part.columns, one.open)

@@ -21,11 +21,10 @@ from iotdb_cluster.server.query.plan.device_sources import DeviceSource
 from iotdb_cluster.server.query.plan.row_order import RowOrder
 from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.server.query.rows import DataTypes, Rows, RowsByDevice, concat_rows, empty_rows
-from iotdb_cluster.server.query.scan.devices import DeviceCursor
+from iotdb_cluster.server.query.scan.devices import edge_times
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.whole_devices import SMALL_OFFER, Offers
 from iotdb_cluster.storage.columns.frames import Column, ranges
-from iotdb_cluster.storage.columns.values import TIME
 from iotdb_cluster.types.devices import RowChoice, RowLimit
 
 
@@ -62,8 +61,11 @@ class DeviceBatches:
         The caller will probably stop after `needed_rows`. `alone` computes a device that no batch can handle.
         """
         device_count = len(self._scopes.devices)
-        if needed_rows is not None:
+        if needed_rows is not None and self._bound.scopes[0].aggregates:
             self._offers.count = min(SMALL_OFFER, -(-needed_rows // self._source.window_count))
+        elif needed_rows is not None:
+            # A batch reads whole devices, but the first rows of the first device are often enough.
+            self._offers.count = 0
         while self._done < device_count:
             if self._offers.count:
                 yield Computed(self._types, [self._next_batch])
@@ -83,18 +85,11 @@ class DeviceBatches:
             scans[0],
             devices=self._scopes.devices.tolist(),
             measurements=frozenset(),
-            first=min(scan.first for scan in scans),
-            last=max(scan.last for scan in scans),
             rows=RowChoice.ALL,
             condition=scans[0].condition if len(scans) == 1 else (),
-            limit=limit,
         )
-        cursor = DeviceCursor(self._finder, scan)
-        times = np.empty(0, TIME)
-        while cursor.has_more:
-            _, page = await cursor.next_page()
-            times = np.sort(np.concatenate((times, page.times)))
-            times = times[-limit.count :] if limit.is_newest else times[: limit.count]
+        span = min(each.first for each in scans), max(each.last for each in scans)
+        times = await edge_times(self._finder, [scan], span, limit)
         return None if len(times) < limit.count else int(times[0 if limit.is_newest else -1])
 
     async def _next_batch(self) -> Rows:

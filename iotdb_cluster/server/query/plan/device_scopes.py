@@ -8,7 +8,6 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from iotdb_cluster.server.query.aggregate.source_choice import has_many_series
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.functions.calendar import Calendar
 from iotdb_cluster.server.query.functions.windows import BLOCK_CELLS, BLOCK_WINDOWS
@@ -85,9 +84,7 @@ def device_scopes(finder: RouteFinder, bound: BoundQuery, ordered: Sequence[Scop
         return None
     if bound.classes is not None:
         return _of_samples(finder, bound, bound.classes)
-    if len(ordered) < 2 or not has_many_series(sum(len(scope.series) for scope in ordered)):
-        return None
-    return _of_all(ordered) if can_batch(finder, bound) else None
+    return _of_all(ordered) if len(ordered) > 1 and can_batch(finder, bound) else None
 
 
 def _of_all(scopes: Sequence[Scope]) -> DeviceScopes:

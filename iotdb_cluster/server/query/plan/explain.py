@@ -10,23 +10,20 @@ from itertools import chain, islice, product
 
 from iotdb_cluster.pending import gather
 from iotdb_cluster.server.query.aggregate.source_choice import (
-    ReadPath,
-    SourceChoice,
     can_scan_aggregates,
-    uses_partial_aggregates,
+    scanned_sources,
 )
 from iotdb_cluster.server.query.answer import Answer, Cell, table_answer
 from iotdb_cluster.server.query.fragments.service import extent_of_reads
 from iotdb_cluster.server.query.functions.calendar import Calendar
 from iotdb_cluster.server.query.functions.windows import Grid
 from iotdb_cluster.server.query.plan.aggregate_planner import AggregatePlanner
-from iotdb_cluster.server.query.plan.device_scopes import device_scopes
 from iotdb_cluster.server.query.plan.scopes import BoundQuery
-from iotdb_cluster.server.query.predicates import PointFilters, all_of, time_range
+from iotdb_cluster.server.query.predicates import all_of, time_range
 from iotdb_cluster.server.query.remote.calls import ExtentRequest, Read
 from iotdb_cluster.server.query.scan.aggregate_source import AggregateSource
+from iotdb_cluster.server.query.scan.scan_conditions import scan_condition
 from iotdb_cluster.server.query.scan.sources import Sources
-from iotdb_cluster.storage.columns.filters import time_bounds
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.schema import DataType
 
@@ -59,11 +56,11 @@ async def explain(bound: BoundQuery, sources: Sources, *, is_verbose: bool) -> A
     times = bound.times if calendar is None else time_range(*calendar.span, bound.times)
     reads: dict[GroupId, set[Read]] = {}
     for scope in bound.scopes:
-        filters = PointFilters(all_of(times, scope.pushed[0]))
-        for position, series in enumerate(scope.series):
-            reads.setdefault(series.group, set()).add((series.path, *time_bounds(filters.of(position))))
+        bounds = scan_condition(all_of(times, scope.pushed[0]), scope.series).bounds
+        for series in scope.series:
+            reads.setdefault(series.group, set()).add((series.path, *bounds))
     if bound.runs is not None:
-        bounds = time_bounds(PointFilters(all_of(times, bound.scopes[0].pushed[0])).of(0))
+        bounds = scan_condition(all_of(times, bound.scopes[0].pushed[0]), ()).bounds
         for run in chain.from_iterable(bound.runs):
             reads.setdefault(run.group, set()).update((path, *bounds) for path in run.paths)
     groups = sorted(reads)
@@ -80,7 +77,6 @@ def _origins(bound: BoundQuery, sources: Sources, calendar: Calendar | None) -> 
         return
     grids = [Grid(1)] if calendar is None else list(islice(calendar.grids(range(calendar.count)), _MOST_GRIDS))
     has_groups_of_rows = calendar is None and bound.query.grouping is not None
-    is_batched = device_scopes(sources.finder, bound, bound.scopes) is not None
     for scope, grid in product(bound.scopes, grids):
         sources.context.check()
         for series, formula in chain.from_iterable(scope.weighted.values()):
@@ -90,14 +86,12 @@ def _origins(bound: BoundQuery, sources: Sources, calendar: Calendar | None) -> 
             continue
         plan = others.pushed_calls
         condition = all_of(bound.times, others.pushed[0])
-        if has_groups_of_rows or plan is None or not uses_partial_aggregates(plan, condition, grid):
+        if has_groups_of_rows or plan is None or not can_scan_aggregates(plan, condition):
             groups = {series.group for series in others.series}
             yield from product(groups, {call.name for call in others.aggregates}, [AggregateSource.POINTS])
             continue
-        choice = SourceChoice(sources, plan, condition, grid)
         for group in plan.groups:
-            path = ReadPath.SCAN if is_batched and can_scan_aggregates(plan, condition) else choice.path_of(group)
-            yield from ((group, function, source) for function, source in choice.sources_of(group, path))
+            yield from ((group, *origin) for origin in scanned_sources(sources, plan, condition, grid, group))
 
 
 def _origins_text(group: GroupId, origins: Collection[_Origin], *, is_local: bool) -> str | None:

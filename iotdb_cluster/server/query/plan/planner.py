@@ -5,9 +5,8 @@ from dataclasses import replace
 from functools import partial
 from itertools import chain, takewhile
 
-from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan
 from iotdb_cluster.server.query.aggregate.fill_at_time import filled_row
-from iotdb_cluster.server.query.aggregate.select_last import MANY_SERIES, LastSeries, steps_of_few, steps_of_many
+from iotdb_cluster.server.query.aggregate.select_last import LastSeries, last_point_steps
 from iotdb_cluster.server.query.answer import Answer
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.functions.evaluation import needs_all_rows
@@ -34,7 +33,6 @@ from iotdb_cluster.server.query.plan.by_device import DeviceBatches
 from iotdb_cluster.server.query.plan.class_binder import ClassBinder
 from iotdb_cluster.server.query.plan.device_scopes import DeviceScopes, device_scopes
 from iotdb_cluster.server.query.plan.explain import explain
-from iotdb_cluster.server.query.plan.last_rows import LastRows
 from iotdb_cluster.server.query.plan.row_order import RowOrder
 from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.server.query.plan.unmatched import unreadable_in_conditions
@@ -42,6 +40,7 @@ from iotdb_cluster.server.query.predicates import all_of, time_range
 from iotdb_cluster.server.query.rows import DataTypes, Rows, empty_rows
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.query.scan.reverse_scan import ReverseScan
+from iotdb_cluster.server.query.scan.row_scan import newest_span
 from iotdb_cluster.server.query.scan.series_runs import RunFinder, SeriesRun, in_batches, without_repeats
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.server.query.selection import Catalog, KnownSeries
@@ -178,10 +177,10 @@ class QueryPlanner:
             return Answer(bound.columns, "QUERY", (Pages(in_memory(empty_rows(()), ())),))
         plan = _Plan(bound, self._sources)
         if query.last:
-            return Answer(bound.columns, "LAST", (Pages(plan.last_points()),), on_close=self._sources.close)
+            return Answer(bound.columns, "LAST", (Pages(plan.last_points()),))
         pages = tuple(map(Pages, [plan.rows()] if query.aligned else plan.columns_apart()))
         operation = _operation_of(bound)
-        return Answer(bound.columns, operation, pages, operation != "AGGREGATION", query.aligned, self._sources.close)
+        return Answer(bound.columns, operation, pages, operation != "AGGREGATION", query.aligned)
 
 
 def _operation_of(bound: BoundQuery) -> str:
@@ -240,7 +239,6 @@ class _Plan:
         self._aggregates = AggregatePlanner(bound, sources)
         self._needed_rows = None if query.limit is None or query.fill else query.offset + query.limit
         """How many of the first rows the result needs. None means all rows, which FILL may need."""
-        self._last_rows = LastRows(sources, bound.times)
 
     def last_points(self) -> RowStream:
         """Return the rows of a SELECT LAST, after ORDER BY and LIMIT."""
@@ -258,13 +256,10 @@ class _Plan:
         bound, sources = self._bound, self._sources
         (scope,) = bound.scopes
         condition = all_of(bound.times, scope.pushed[0])
+        batches: Iterable[LastSeries] = [scope.last_series] if scope.series else []
         if bound.runs is not None:
             batches = (LastSeries.of(runs, scope.rules, scope.aliases) for runs in bound.runs)
-            return (step for series in batches for step in steps_of_many(sources, series, condition))
-        if len(scope.series) >= MANY_SERIES:
-            return steps_of_many(sources, scope.last_series, condition)
-        plan = scope.stored or AggregatePlan((), ())
-        return steps_of_few(sources, plan, condition, scope.rules, scope.aliases)
+        return (step for series in batches for step in last_point_steps(sources, series, condition))
 
     def columns_apart(self) -> list[RowStream]:
         """Return an independent stream for each column, for DISABLE ALIGN."""
@@ -363,13 +358,13 @@ class _Plan:
     def _alone(self, order: RowOrder, types: DataTypes, scope: Scope) -> RowStream:
         """Return all result rows of one device that must be computed alone, for example because it is too large."""
         if not scope.aggregates:
-            return self._raw_rows(replace(order, scopes=[scope]), types, scope)
+            return self._raw_rows(order, types, scope)
         return self._sorted_and_filled(scope, self._results(scope, self._aggregates.of_scope(scope), types), order)
 
     def _raw_rows(self, order: RowOrder, types: DataTypes, scope: Scope) -> RowStream:
         """Return the rows of a scope that has no aggregates."""
         if order.within_scope == [NEWEST_FIRST] and self._can_read_backwards(scope):
-            return self._filled_backwards(scope, self._backwards(scope, order.scopes, types))
+            return self._filled_backwards(scope, self._backwards(scope, types))
         limit = None if order.within_scope else self._needed_rows
         return self._sorted_and_filled(scope, self._plain(scope, types, limit), order)
 
@@ -442,12 +437,12 @@ class _Plan:
         step = partial(fill_newest, stream, query.offset + query.limit, places, query.fill.within, self._context)
         return Computed(stream.data_types, [step], stream.close)
 
-    def _backwards(self, scope: Scope, scopes: Sequence[Scope], types: DataTypes) -> RowStream:
+    def _backwards(self, scope: Scope, types: DataTypes) -> RowStream:
         def between(first: int, last: int) -> RowStream:
             return self._plain(scope, types, None, (first, last))
 
-        last_until = partial(self._last_rows.last_until, scope, scopes)
-        scan = ReverseScan(types, between, last_until, self._context, self._needed_rows, self._sources.stream_count)
+        newest = partial(newest_span, self._sources.finder, scope.series, all_of(self._bound.times, scope.pushed[0]))
+        scan = ReverseScan(types, between, newest, self._context, self._needed_rows, self._sources.stream_count)
         return Limit(scan, 0, self._needed_rows)
 
 

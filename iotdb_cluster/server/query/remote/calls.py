@@ -93,7 +93,10 @@ class LastPointsRequest(ReadRequest):
 
 @dataclass(frozen=True, slots=True)
 class RowsRequest(ReadRequest):
-    """A request for the rows that meet a condition and have a value in at least one of the first `wanted` series."""
+    """A request for the rows that meet a condition and have a value in at least one of the first `wanted` series.
+
+    Only nodes of format 13 send it. Delete it and `RowsPage` when the minimum format is 14.
+    """
 
     series: Sequence[tuple[str, DataType]]
     wanted: int
@@ -150,7 +153,7 @@ class FragmentCalls(Protocol):
     """The calls to a member on another node.
 
     They change no data, so a `ReadRequest` may be sent to another member after a failure. The other calls concern the
-    state of one node, such as an open reader.
+    state of one node, such as its running queries.
     """
 
     async def find_series(self, at: Node, request: SeriesRequest) -> SeriesAnswer:
@@ -174,12 +177,6 @@ class FragmentCalls(Protocol):
     async def extent(self, at: Node, request: ExtentRequest) -> ExtentAnswer:
         """Return how much data some reads would find, for EXPLAIN."""
 
-    async def open_rows(self, at: Node, request: RowsRequest) -> RowsPage:
-        """Open a reader on the member, and return its first page of rows."""
-
-    async def next_rows(self, at: Node, group: GroupId, reader: int, max_rows: int, timeout_ms: int) -> RowsPage:
-        """Return the next page of rows from an open reader."""
-
     async def running_queries(
         self, at: Node, user: str, query_id: str, timeout_ms: int, *, kill: bool
     ) -> Sequence[RunningQuery]:
@@ -187,6 +184,3 @@ class FragmentCalls(Protocol):
 
     async def refused_writes(self, at: Node, writer: Writer | None, timeout_ms: int) -> Sequence[RefusedWrite]:
         """Return the writes of one user, or of all, that a node has recently refused."""
-
-    def end_query(self, at: Node, group: GroupId, query_id: int) -> None:
-        """Close the readers of a query. This does not wait for a response, because idle readers are closed anyway."""

@@ -1,4 +1,6 @@
-"""Encodes conditions for other nodes. A condition is a tag, followed by a test, a list of conditions or nothing.
+"""Decodes the condition of `openRows`, which only nodes of format 13 call. Delete it when the minimum format is 14.
+
+A condition is a tag, followed by a test, a list of conditions or nothing.
 
 A test is the i32 position of its series (not for a test of the time), an i32 length and a comparison as in
 `filterBytes`. A list is an i32 count, followed by the conditions.
@@ -8,8 +10,8 @@ from collections.abc import Sequence
 from enum import IntEnum
 
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.protocol.payloads.filters import decode_filter, encode_filter
-from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, i32
+from iotdb_cluster.protocol.payloads.filters import decode_filter
+from iotdb_cluster.protocol.payloads.reader import PayloadReader
 from iotdb_cluster.protocol.payloads.scalars import VALUE_CLASSES
 from iotdb_cluster.server.query.predicates import AllOf, AnyOf, Never, Predicate, TimeTest, ValueTest
 from iotdb_cluster.types.filters import Compare, FilterKind, ValueClass
@@ -28,20 +30,6 @@ class _Tag(IntEnum):
     NEVER = 2
     ALL_OF = 3
     ANY_OF = 4
-
-
-def encode_condition(condition: Predicate) -> bytes:
-    """Encode a condition for `OpenRowsRequest`."""
-    match condition:
-        case TimeTest(test):
-            return _Tag.TIME.to_bytes() + blob(encode_filter(test))
-        case ValueTest(position, _, test):
-            return _Tag.VALUE.to_bytes() + i32(position) + blob(encode_filter(test))
-        case Never():
-            return _Tag.NEVER.to_bytes()
-        case AllOf(terms) | AnyOf(terms):
-            tag = _Tag.ALL_OF if isinstance(condition, AllOf) else _Tag.ANY_OF
-            return tag.to_bytes() + i32(len(terms)) + b"".join(map(encode_condition, terms))
 
 
 def decode_condition(data: bytes, data_types: Sequence[DataType]) -> Predicate:

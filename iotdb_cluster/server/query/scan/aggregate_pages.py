@@ -65,7 +65,7 @@ from iotdb_cluster.storage.timeseries.read.scan_columns import cells_of
 from iotdb_cluster.storage.timeseries.read.timeline import FileBatch
 from iotdb_cluster.storage.timeseries.summaries.planning import hour_length
 from iotdb_cluster.storage.timeseries.summaries.summary import SummaryUnusable
-from iotdb_cluster.types.devices import Aggregation, DeviceScan, PartialFunction
+from iotdb_cluster.types.devices import Aggregation, DeviceScan, PartialFunction, RowChoice
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 READ_PER_PAGE_CELL = 256
@@ -100,18 +100,25 @@ _Tables = Mapping[ColumnKey, GroupTable]
 def aggregate_page(scanner: DeviceScanner, aggregation: Aggregation, limits: PageLimits) -> DevicePage:
     """Return a page with the partial aggregates of the first devices of a scan."""
     names = frozenset(each.series[0] for each in aggregation.partials if each.series is not None)
-    scan = replace(scanner.scan, measurements=names)
-    with replace(scanner, scan=scan).opened() as pages:
+    if scanner.scan.measurements != names:
+        scanner = replace(scanner, scan=replace(scanner.scan, measurements=names))
+    scan = scanner.scan
+    with scanner.opened() as pages:
         if pages is None:
             return empty_page(len(scan.devices))
 
         def compute(first: int, last: int) -> DevicePage:
-            return fitting_page(_PageAggregator(replace(scan, first=first, last=last), aggregation, pages).page, limits)
+            own = scan if (first, last) == (scan.first, scan.last) else replace(scan, first=first, last=last)
+            return fitting_page(_PageAggregator(own, aggregation, pages).page, limits)
 
         has_whole_windows = 0 < aggregation.width <= scan.last - scan.first
         if has_whole_windows and pages.reader.timeline.files.has_times(scan.first, scan.last):
             return FinishedWindows(pages, aggregation, limits, compute).page()
         return compute(scan.first, scan.last)
+
+
+def _row_count(parts: Positions) -> int:
+    return int((parts[:, END] - parts[:, BEGIN]).sum())
 
 
 class _Extent(NamedTuple):
@@ -132,8 +139,9 @@ class _PageAggregator:
         self._pages = pages
         self._reader = pages.reader
         self._filter = pages.columns.filter
-        is_first = np.diff(np.array(aggregation.groups), prepend=-1) != 0
-        self._group_starts = np.flatnonzero(is_first)
+        groups = np.array([-1, *aggregation.groups])
+        is_first = groups[1:] != groups[:-1]
+        (self._group_starts,) = is_first.nonzero()
         """The position in the request of the first device of each group."""
         self._group_of: Positions = (is_first.cumsum() - 1)[pages.in_request]
         """The group of each device of the reader. The groups are numbered without gaps."""
@@ -187,7 +195,8 @@ class _PageAggregator:
 
         The page says where to resume, and the caller asks for the later batches.
         """
-        for batch in self._reader.walk(self._scan.first, self._scan.last, self._reader.rows_of):
+        wanted = partial(self._pages.wanted_series, len(self._scan.devices))
+        for batch in self._reader.walk(self._scan.first, self._scan.last, wanted):
             own, others = self._split_bands(batch)
             parts = self._parts(own)
             if len(parts) or batch.files:
@@ -209,15 +218,21 @@ class _PageAggregator:
             return empty_page(len(self._scan.devices))
         parts, extent = self._first_extent(parts, most_bins, READ_PER_PAGE_CELL * limits.cells)
         bins = Bins(self._group_of, int(self._group_starts.searchsorted(extent.device_count)), extent.grid.count)
-        if len(bins) > min(most_bins, _EMPTY_BINS_PER_ROW * int((parts[:, END] - parts[:, BEGIN]).sum())):
+        if len(bins) > 1 and len(bins) > min(most_bins, _EMPTY_BINS_PER_ROW * _row_count(parts)):
             filled = FilledBins(bins)
             self._fill(parts, extent.grid, limits, [filled])
             bins = replace(bins, filled=filled.numbers())
         return self._page_of([self._exact_tables(parts, bins, extent.grid, limits)], bins, extent)
 
+    def _filled_functions(self) -> ColumnFunctions:
+        """Return the functions of each column, without `ROW` if the points of the only column show the rows."""
+        if self._scan.rows is RowChoice.WITH_VALUES and len(self._functions) == 2:
+            return {key: functions for key, functions in self._functions.items() if key != ROW}
+        return self._functions
+
     def _exact_tables(self, parts: Positions, bins: Bins, grid: Grid, limits: PageLimits) -> _Tables:
         fill = partial(self._fill, parts, grid, limits)
-        tables = self._tables(self._functions, bins, limits)
+        tables = self._tables(self._filled_functions(), bins, limits)
         fill([*tables.values()])
         if rounded := sorted(key for together in shared_tables(tables) for key in together.rounded):
             # The new tables come last, so that their results replace the rounded ones in `_page_of`.
@@ -247,7 +262,7 @@ class _PageAggregator:
         A part is the rows of one device in one row group. `others` are the files that have only unwanted measurements.
         """
         most_windows = most_bins // len(self._group_starts)
-        cells = int((parts[:, END] - parts[:, BEGIN]).sum()) * self._read_columns
+        cells = _row_count(parts) * self._read_columns
         if not most_windows or cells > READ_PER_PAGE_CELL * limits.cells:
             return None
         if not self._aggregation.width:
@@ -262,7 +277,8 @@ class _PageAggregator:
     def _page_of_bands(self, parts: Positions, others: FileBatch, grid: Grid, limits: PageLimits) -> DevicePage:
         bins = Bins(self._group_of, len(self._group_starts), grid.count)
         tables = self._exact_tables(parts, bins, grid, limits)
-        self._fill_empty_windows(others, grid, limits, tables[ROW])
+        if ROW in tables:
+            self._fill_empty_windows(others, grid, limits, tables[ROW])
         return self._page_of([tables], bins, _Extent(len(self._scan.devices), grid))
 
     def _fill_empty_windows(self, others: FileBatch, grid: Grid, limits: PageLimits, rows: GroupTable) -> None:
@@ -290,16 +306,19 @@ class _PageAggregator:
         tables = self._tables(functions, bins, limits)
         columns = self._pages.columns
         kind_of = columns.kind_of[self._pages.in_request]
-        kinds = [{ROW, *keys} for keys in columns.chosen]
+        # If only rows with a wanted value count, a group has a row as soon as it has a point.
+        needs_rows = self._scan.rows is not RowChoice.WITH_VALUES
+        kinds = [{ROW, *keys} if needs_rows else set(keys) for keys in columns.chosen]
         keys = [key for together in shared_tables(tables) for key in together.keys]
         has_column = np.array([list(map(kind.__contains__, keys)) for kind in kinds]).T
         lacking = has_column[:, kind_of] & (self._group_of < bins.group_count)
         batches = self._reader.growing_batches(
             self._scan.first, last, lambda: self._series_of(keys, lacking), newest_first=of_end <= OF_NEWEST
         )
-        for batch in batches:
+        for batch in batches if lacking.any() else ():
             self._pages.check()
             unfinished = [tables[key] for key in compress(keys, np.count_nonzero(lacking, axis=1))]
+            unfinished += [] if needs_rows else [tables[ROW]]
             places = np.flatnonzero(lacking.any(axis=0))
             own, others = self._split_bands(batch)
             self._fill(self._parts(own, places), Grid(1), limits, unfinished)
@@ -394,6 +413,8 @@ class _PageAggregator:
         even the first group fits, it takes the first windows of that group. The page also ends with the device at which
         `most_read` cells are reached, even within a group.
         """
+        if len(self._scan.devices) == 1 and not self._aggregation.width:
+            return parts, _Extent(1, Grid(1))
         devices = self._pages.in_request[parts[:, DEVICE]]
         rows = np.bincount(devices, parts[:, END] - parts[:, BEGIN], len(self._scan.devices))
         device_count = min(len(rows), 1 + int((rows.cumsum() * self._read_columns).searchsorted(most_read)))
@@ -492,7 +513,7 @@ class _PageAggregator:
         The rows of a group of devices are assigned to its first device. Each function has a table in one of the
         `sources`.
         """
-        (places,) = sources[0][ROW].count.nonzero()
+        (places,) = (sources[0].get(ROW) or next(iter(sources[0].values()))).count.nonzero()
         groups, numbers = bins.groups_and_windows(places)
         counts = np.bincount(self._group_starts[groups], minlength=extent.device_count).astype(ENDS)
         windows = extent.grid.windows

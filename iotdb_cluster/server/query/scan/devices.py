@@ -21,12 +21,14 @@ from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.storage.columns.numbering import numbered
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.scan_progress import ScanProgress
+from iotdb_cluster.storage.columns.values import TIME, Times
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, empty_page
-from iotdb_cluster.types.devices import DeviceScan
+from iotdb_cluster.types.devices import DeviceScan, RowLimit
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.path_columns import depths_of, paths_at
 from iotdb_cluster.types.paths import is_prefix, split_series
+from iotdb_cluster.types.spans import Span
 
 PAGE_CELLS = 1 << 20
 _CELL_BYTES = 9
@@ -148,6 +150,18 @@ class DeviceCursor:
         return self._progress.advance(places, scanned.page, is_full=scanned.is_full), scanned.page
 
 
+async def edge_times(finder: RouteFinder, scans: Iterable[DeviceScan], span: Span, limit: RowLimit) -> Times:
+    """Return the ascending times of the newest or oldest `limit.count` rows that some scans have in a time range."""
+    times = np.empty(0, TIME)
+    for scan in scans:
+        cursor = DeviceCursor(finder, replace(scan, first=span[0], last=span[1], limit=limit))
+        while cursor.has_more:
+            _, page = await cursor.next_page()
+            times = np.sort(np.concatenate((times, page.times)))
+            times = times[-limit.count :] if limit.is_newest else times[: limit.count]
+    return times
+
+
 async def _scan_once(
     finder: RouteFinder, scan: DeviceScan, grants: ReadGrants | None, max_cells: int
 ) -> ScannedDevices:
@@ -155,7 +169,9 @@ async def _scan_once(
     state, home, positions, slots = _first_region(node, tuple(scan.devices), grants)
     if home.database is None or home.group is None or home.readable == frozenset():
         return ScannedDevices(positions, empty_page(len(positions)))
-    scan = replace(scan.of_devices(positions), readable=home.readable)
+    scan = scan.of_devices(positions)
+    if scan.readable != home.readable:
+        scan = replace(scan, readable=home.readable)
     request = ScanRequest(
         home.group,
         context.consistency,
@@ -166,8 +182,10 @@ async def _scan_once(
         slots=slots,
         slot_count=state.slot_map.slot_count,
     )
-    await finder.members.catch_up([home.group])
     member = finder.members.find(home.group)
+    if member is None:
+        await finder.members.catch_up([home.group])
+        member = finder.members.find(home.group)
     if member is None:
         _, page = await node.ask_remote_member(node.calls.scan_devices, request, context)
         return ScannedDevices(positions, page)

@@ -30,6 +30,8 @@ _WITH_TIMES = frozenset(
     {PartialFunction.MIN_TIME, PartialFunction.MAX_TIME, PartialFunction.FIRST, PartialFunction.LAST}
 )
 
+_UNUSED = np.empty(0, np.int64)
+
 
 def partials_for(functions: Collection[PartialFunction]) -> set[str]:
     """Return the names of the partial aggregates that some functions need, apart from those for an exact sum."""
@@ -124,12 +126,12 @@ class GroupTables:
         self._bins = bins
         size = len(keys) * len(bins)
         self._count = np.zeros(size, np.int64)
-        self._min_time = np.full(size if self.needs_times else 0, GREATEST_TIME)
-        self._max_time = np.full(len(self._min_time), LEAST_TIME)
+        self._min_time = np.full(size, GREATEST_TIME) if self.needs_times else _UNUSED
+        self._max_time = np.full(size, LEAST_TIME) if self.needs_times else _UNUSED
         names = partials_for(functions)
         self._values = {name: blank(size, DataType.DOUBLE if name == "sum" else data_type) for name in names}
         self._has_exact_sum = not EXACT_SUM.isdisjoint(functions)
-        self._high, self._low = np.zeros((2, size if self._has_exact_sum else 0), np.int64)
+        self._high, self._low = np.zeros((2, size), np.int64) if self._has_exact_sum else (_UNUSED, _UNUSED)
         if self._has_exact_sum:
             names |= {"high sum", "low sum"} if splits_integers else {"sum", "least", "greatest"}
         self.partials = tuple(sorted(names))
@@ -202,10 +204,13 @@ class GroupTables:
 
     def columns(self, function: PartialFunction, places: Positions) -> list[Column]:
         """Return, for each of `keys`, the results of a function in the bins at `places`."""
-        has_points = self.counts.take(places, axis=1) > 0
-        are_full = np.count_nonzero(has_points, axis=1) == len(places)
-        masks = [None if is_full else mask for mask, is_full in zip(has_points, are_full, strict=True)]
-        return list(map(Column, self._by_column(self._results(function)).take(places, axis=1), masks, strict=False))
+        results = self._by_column(self._results(function)).take(places, axis=1)
+        counts = self.counts.take(places, axis=1)
+        if np.count_nonzero(counts) == counts.size:
+            return [Column(results[number]) for number in range(len(results))]
+        has_points = counts > 0
+        masks = [None if is_full else mask for mask, is_full in zip(has_points, has_points.all(axis=1), strict=True)]
+        return list(map(Column, results, masks, strict=False))
 
     def _results(self, function: PartialFunction) -> Values:
         match function:

@@ -442,13 +442,15 @@ def _add_part_statistics(file: FileSource, parts: Positions, tables: Sequence[Ru
     is_answered: Mask = (windows >= 0) & (parts[:, WHOLE] == 1)
     if any(table.key != ROW for table in tables):
         is_answered &= file.has_statistics(parts[:, END] - parts[:, BEGIN])
-    if is_answered.any():
+    if np.count_nonzero(is_answered):
         own, windows = parts.compress(is_answered, axis=0), windows[is_answered]
-        of_rows = RunStatistics(np.arange(len(own)), own[:, END] - own[:, BEGIN], own[:, FIRST], own[:, LAST], {})
+        devices = own[:, DEVICE]
         for table in tables:
-            found = of_rows if table.key == ROW else file.statistics(own, table.key, table.partials)
-            if found is not None:
-                table.add(own[found.runs, DEVICE], windows[found.runs], found)
+            if table.key == ROW:
+                counts = own[:, END] - own[:, BEGIN]
+                table.add(devices, windows, RunStatistics(np.arange(len(own)), counts, own[:, FIRST], own[:, LAST], {}))
+            elif (found := file.statistics(own, table.key, table.partials)) is not None:
+                table.add(devices[found.runs], windows[found.runs], found)
     return is_answered
 
 

@@ -5,7 +5,6 @@ long series arrive soon, in little memory.
 """
 
 from collections.abc import Awaitable, Callable
-from typing import NamedTuple
 
 import numpy as np
 
@@ -13,6 +12,7 @@ from iotdb_cluster.server.query.context import Guard
 from iotdb_cluster.server.query.operators.streams import RowStream
 from iotdb_cluster.server.query.rows import CELL_BYTES, DataTypes, Rows, append_batch, concat_rows, empty_rows
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.spans import Span
 
 ROWS_AT_ONCE = 65_536
 _FACTOR = 8
@@ -26,33 +26,26 @@ _MEMORY_DIVISOR = 8
 """The divisor for the memory of a range: it should take 1/8 of the query's free memory, and is abandoned at 1/4."""
 
 
-class LastRow(NamedTuple):
-    """The time of the last row, and the usual time between the rows before it."""
-
-    time: int
-    step: int
-
-
 class ReverseScan:
     """A stream of rows in descending order of time.
 
     The cost of the newest rows does not depend on how many older rows there are. `open_between` opens the rows between
-    two times, both included. `last_until` finds the last row up to a time, without testing its values. `wanted` is the
-    number of rows that the query needs, if it has a limit. The query reads `stream_count` such streams side by side.
+    two times, both included. `newest_span` finds the time range of about so many newest rows up to a time. `wanted`
+    is the number of rows that the query needs, if it has a limit. `stream_count` such streams are read side by side.
     """
 
     def __init__(
         self,
         data_types: DataTypes,
         open_between: Callable[[int, int], RowStream],
-        last_until: Callable[[int], Awaitable[LastRow | None]],
+        newest_span: Callable[[int, int], Awaitable[Span | None]],
         guard: Guard,
         wanted: int | None,
         stream_count: int = 1,
     ) -> None:
         self.data_types = data_types
         self._open = open_between
-        self._last_until = last_until
+        self._newest_span = newest_span
         self._guard = guard
         self._wanted_bytes = max(1, guard.spare_bytes // (_MEMORY_DIVISOR * stream_count))
         fitting = 1 + self._wanted_bytes // (CELL_BYTES * (1 + len(data_types)))
@@ -66,9 +59,10 @@ class ReverseScan:
         while self._last >= LEAST_TIME:
             self._guard.check()
             if is_in_gap:
-                if (found := await self._last_until(self._last)) is None:
+                if (span := await self._newest_span(1 if self._length else self._wanted, self._last)) is None:
                     break
-                self._last, self._length = found.time, self._length or found.step * self._wanted
+                self._last = span[1]
+                self._length = self._length or span[1] - span[0] + 1
             first = max(LEAST_TIME, self._last - self._length + 1)
             rows = await self._all_rows(first, self._last)
             is_in_gap = rows is not None and not len(rows)

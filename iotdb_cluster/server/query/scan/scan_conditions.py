@@ -53,7 +53,7 @@ def scan_condition(predicate: Predicate | None, series: Sequence[KnownSeries]) -
     times: list[list[Span]] = []
     values: Condition = ()
     is_whole = True
-    for term in _conjuncts(predicate):
+    for term in conjuncts(predicate):
         if not tested_positions(term):
             times.append(_spans_of(term))
         elif (tests := _on_values(term, series)) is not None and _count_of(values + tests) <= SCAN_MAX_TESTS:
@@ -67,9 +67,10 @@ def _count_of(condition: Condition) -> int:
     return sum(max(1, len(tests)) for tests in condition)
 
 
-def _conjuncts(predicate: Predicate | None) -> Iterator[Predicate]:
+def conjuncts(predicate: Predicate | None) -> Iterator[Predicate]:
+    """Yield the terms that must all be true."""
     if isinstance(predicate, AllOf):
-        yield from chain.from_iterable(map(_conjuncts, predicate.terms))
+        yield from chain.from_iterable(map(conjuncts, predicate.terms))
     elif predicate is not None:
         yield predicate
 

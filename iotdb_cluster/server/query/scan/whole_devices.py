@@ -16,6 +16,7 @@ from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import text_bytes_of
 from iotdb_cluster.storage.columns.widening import check_no_wider
 from iotdb_cluster.types.devices import SCAN_MAX_DEVICES, DeviceScan
+from iotdb_cluster.types.widening import wider_types
 
 BATCH_CELLS = 1 << 18
 """The size of one page of a scan in cells (rows times columns). A batch of devices has at most twice as many."""
@@ -128,3 +129,16 @@ def rows_in(page: DevicePage, devices: Positions, keys: Sequence[ColumnKey]) -> 
         else:
             columns.append(Column(column.values[chosen], None if column.valid is None else column.valid[chosen]))
     return RowsByDevice(Rows(times, tuple(columns)), counts.cumsum())
+
+
+def rows_between(page: DevicePage, begin: int, end: int, keys: Sequence[ColumnKey]) -> Rows:
+    """Return those rows of one device, from position `begin` up to `end` of a page, that have a value in `keys`."""
+    columns: list[Column] = []
+    for key in keys:
+        for wider in wider_types(key[1]):
+            if (other := page.columns.get((key[0], wider))) is not None:
+                check_no_wider({(key[0], wider): other.slice(begin, end)}, key)
+        column = page.columns.get(key)
+        columns.append(empty_column(end - begin, key[1]) if column is None else column.slice(begin, end))
+    rows = Rows(page.times[begin:end], tuple(columns))
+    return rows if any(column.valid is None for column in columns) else rows.where(rows.has_value())

@@ -30,9 +30,8 @@ from iotdb_cluster.server.query.remote.calls import (
     SeriesAnswer,
     SeriesRequest,
 )
-from iotdb_cluster.server.query.remote.condition_bytes import decode_condition, encode_condition
+from iotdb_cluster.server.query.remote.condition_bytes import decode_condition
 from iotdb_cluster.server.query.remote.last_point_bytes import decode_last_points, decode_series, encode_series
-from iotdb_cluster.server.query.result_bytes import PackedRows
 from iotdb_cluster.server.services import convert
 from iotdb_cluster.server.services.convert import ordinal
 from iotdb_cluster.server.services.peers.calls import PeerCalls
@@ -125,28 +124,6 @@ class RemoteFragments:
         answer: structs.ExtentAnswer = await self._call(at, "extent", struct, request.timeout_ms)
         return ExtentAnswer(answer.files, answer.rows_in_files, answer.rows_in_memory)
 
-    async def open_rows(self, at: Node, request: RowsRequest) -> RowsPage:
-        struct = structs.OpenRowsRequest(
-            header=self._header(request.group),
-            series=[structs.RowsSeries(path=path, dataTypeOrdinal=int(kind)) for path, kind in request.series],
-            wanted=request.wanted,
-            condition=None if request.condition is None else encode_condition(request.condition),
-            limit=request.limit,
-            max_rows=request.max_rows,
-            consistency=request.consistency,
-            deadline_ms=request.timeout_ms,
-            requester=request.requester,
-            queryId=request.query_id,
-            max_bytes=request.max_bytes,
-        )
-        return _page(await self._call(at, "openRows", struct, request.timeout_ms))
-
-    async def next_rows(self, at: Node, group: GroupId, reader: int, max_rows: int, timeout_ms: int) -> RowsPage:
-        struct = structs.FetchRowsRequest(
-            header=self._header(group), reader=reader, max_rows=max_rows, deadline_ms=timeout_ms
-        )
-        return _page(await self._call(at, "fetchRows", struct, timeout_ms))
-
     async def running_queries(
         self, at: Node, user: str, query_id: str, timeout_ms: int, *, kill: bool
     ) -> Sequence[RunningQuery]:
@@ -164,9 +141,6 @@ class RemoteFragments:
             RefusedWrite(each.user, each.address, each.cause, each.count, each.first_at_ms, each.last_at_ms)
             for each in found
         ]
-
-    def end_query(self, at: Node, group: GroupId, query_id: int) -> None:
-        self._peers.end_query(at, group, query_id)
 
     def _header(self, group: GroupId) -> structs.Node:
         header = self._peers.header_of(group)
@@ -288,11 +262,6 @@ def _scan_struct(scan: DeviceScan) -> structs.DeviceScan:
         rows=int(scan.rows),
         resume=scan.resume,
     )
-
-
-def _page(answer: structs.RowsAnswer) -> RowsPage:
-    rows = PackedRows(answer.time, tuple(answer.values), tuple(answer.bitmaps))
-    return RowsPage(None if answer.reader == NO_READER else answer.reader, rows)
 
 
 def _rows_answer(page: RowsPage) -> structs.RowsAnswer:

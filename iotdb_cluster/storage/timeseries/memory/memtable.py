@@ -8,10 +8,9 @@ enough for a block. A row's *shape* is its list of measurements and types.
 """
 
 import struct
-from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import cached_property
 from itertools import accumulate, chain, compress
 from operator import itemgetter
@@ -21,22 +20,18 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, NumberArrays
-from iotdb_cluster.storage.columns.frames import Column, Mask, Points, selection_of_latest
+from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.row_sizes import copied, has_texts
 from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns, cells_of, is_sparse
-from iotdb_cluster.storage.columns.time_lists import are_listed
 from iotdb_cluster.storage.columns.values import (
     CONVERTERS,
-    NATIVE,
     TIME,
     Times,
     Value,
-    Values,
     array_of,
     native,
     python_value,
 )
-from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, kept_times
 from iotdb_cluster.storage.timeseries.memory.name_list import NameList
 from iotdb_cluster.types.helpers.name_caches import cache_of_names
 from iotdb_cluster.types.schema import DataType
@@ -83,12 +78,6 @@ JOINED_CELLS_PER_POINT = 4
 """The most cells per point in a block of more than `JOINED_CELLS` cells that is made by merging blocks.
 
 A result that is stored in sparse form has no empty cells, and is exempt up to `JOINED_CELLS` points.
-"""
-
-_SEARCHED_ROWS = 256
-"""The number of a device's rows in a block from which a reader searches for its time range.
-
-Fewer rows are copied faster than they are searched.
 """
 
 NEW_BLOCKS = 4
@@ -149,15 +138,6 @@ class MemoryBlock:
         self.size_bytes = rows.size_bytes
 
     @cached_property
-    def latest(self) -> int:
-        """The greatest timestamp in the block. The first reader computes it, not the writer.
-
-        numpy releases the interpreter lock for that, and the thread that applies all entries would have to wait to get
-        it back.
-        """
-        return int(self.rows.times.max())
-
-    @cached_property
     def index(self) -> BlockIndex:
         """The time range of each device in the block.
 
@@ -189,14 +169,14 @@ class WaitingRows(NamedTuple):
     def times(self) -> Times:
         return np.array([row[1] for row in self.rows], dtype=TIME)
 
-    def chosen(self, devices: Container[str], measurements: Container[str] | None) -> WaitingRows:
+    def chosen(self, devices: Container[str], measurements: frozenset[str] | None) -> WaitingRows:
         """Return the rows of some devices. With `measurements`, only their values stay, and the rows that have one."""
         rows = [row for row in self.rows if row[0] in devices]
         if measurements is None:
             return WaitingRows(tuple(rows), self.clean)
         narrowed: dict[int, tuple[RowShape, list[int]]] = {}
         for number, shape in {id(row[2]): row[2] for row in rows}.items():
-            if places := [place for place, (name, _) in enumerate(shape.keys) if name in measurements]:
+            if places := sorted([shape.places[name] for name in shape.places.keys() & measurements]):
                 narrowed[number] = shape_of(tuple([shape.keys[place] for place in places])), places
         chosen = [
             (device, time, own[0], tuple([values[place] for place in own[1]]))
@@ -207,95 +187,6 @@ class WaitingRows(NamedTuple):
 
     def as_block(self) -> MemoryBlock:
         return MemoryBlock(arrays_of_rows(self.rows), self.clean)
-
-
-@dataclass(frozen=True, slots=True)
-class SeriesMemory:
-    """A view of one series in one memtable at one moment.
-
-    `rows` are the single rows that are not in a block yet. They are newer than the blocks.
-    """
-
-    device: str
-    measurement: str
-    data_type: DataType
-    former_types: tuple[DataType, ...]
-    """The types of the points from before the series was widened, oldest first."""
-    blocks: Sequence[MemoryBlock]
-    rows: Sequence[Row]
-    deletions: tuple[Deletion, ...]
-    """The deletions that affect the series."""
-    clean: int
-    """The number of the last deletion before `rows`."""
-
-    def points(self, first: int, last: int) -> Points:
-        """The points between two times, both included, without deleted ones. At equal times, the last value counts."""
-        return self._merged(self.blocks, self.rows, first, last)
-
-    def last(self, first: int, last: int) -> tuple[int, Value] | None:
-        """The last point between two times, both included. Blocks that cannot have a later point are skipped."""
-        found = self._merged((), self.rows, first, last).last() if self.rows else None
-        for block in reversed(self.blocks):
-            least = first if found is None else found[0] + 1
-            if least > last:
-                break
-            if block.latest >= least:
-                point = self._merged((block,), (), least, last).last()
-                found = found if point is None else point
-        return found
-
-    def _merged(self, blocks: Sequence[MemoryBlock], rows: Sequence[Row], first: int, last: int) -> Points:
-        types = (*self.former_types, self.data_type)
-        sources = [(self._in_block(each, stored, first, last), each.clean) for each in blocks for stored in types]
-        times: list[Times] = []
-        values: list[Values] = []
-        for points, clean in [*sources, (self._waiting(rows), self.clean)] if rows else sources:
-            if points is not None:
-                alive = self._undeleted(points.times, clean) if self.deletions and len(points) else None
-                times.append(points.times if alive is None else points.times[alive])
-                values.append(native(points.values if alive is None else points.values[alive], self.data_type))
-        if not times:
-            return Points(np.empty(0, TIME), np.empty(0, NATIVE[self.data_type]))
-        all_times = (times[0] if len(times) == 1 else np.concatenate(times)).astype(TIME, copy=False)
-        all_values = values[0] if len(values) == 1 else np.concatenate(values)
-        chosen = selection_of_latest(all_times)
-        merged = Points(all_times, all_values) if chosen is None else Points(all_times[chosen], all_values[chosen])
-        return merged.between(first, last)
-
-    def _undeleted(self, times: Times, clean: int) -> Mask | None:
-        first, last = int(times.min()), int(times.max())
-        kept = kept_times(self.deletions, clean, first, last)
-        return None if kept.covers(first, last) else are_listed(times, kept)
-
-    def _waiting(self, rows: Sequence[Row]) -> Points:
-        """Return this series' points among single rows that are not in a block yet."""
-        times: list[int] = []
-        values: list[Value] = []
-        for device, time, shape, row in rows:
-            if device == self.device and self.measurement in shape.places:
-                at = shape.places[self.measurement]
-                if shape.keys[at][1] is self.data_type or shape.keys[at][1] in self.former_types:
-                    times.append(time)
-                    values.append(row[at])
-        return Points(np.array(times, dtype=TIME), array_of(values, self.data_type))
-
-    def _in_block(self, block: MemoryBlock, stored: DataType, first: int, last: int) -> Points | None:
-        """Return this series' points of the type `stored` in a block, in the block's order, or None.
-
-        Points outside of `first` to `last` are left out only where that is cheap.
-        """
-        rows = block.rows
-        at = bisect_left(rows.devices, self.device)
-        if rows.devices[at : at + 1] != (self.device,) or block.latest < first:
-            return None
-        column = rows.columns.get((self.measurement, stored))
-        if column is None:
-            return None
-        low, high = rows.bounds(at)
-        if high - low >= _SEARCHED_ROWS and self.device not in block.index.unsorted:
-            low = bisect_left(rows.times, first, low, high, key=int)
-            high = bisect_right(rows.times, last, low, high, key=int)
-        return column.slice(low, high).present(rows.times[low:high]) if low < high else None
 
 
 class MemoryTable:
@@ -391,20 +282,6 @@ class MemoryTable:
         self.blocks.append(block)
         self._new_blocks += 1
         return block.size_bytes + name_bytes
-
-    def view(
-        self,
-        device: str,
-        measurement: str,
-        data_type: DataType,
-        former_types: tuple[DataType, ...],
-        deletions: tuple[Deletion, ...],
-    ) -> SeriesMemory:
-        """Return a view of one series' points in this table as they are now."""
-        rows = tuple(self.rows) if device in self._row_devices else ()
-        return SeriesMemory(
-            device, measurement, data_type, former_types, tuple(self.blocks), rows, deletions, self.clean
-        )
 
     def open_parts(self) -> list[MemoryBlock | WaitingRows]:
         """Return the blocks, oldest first, then the waiting single rows. It is quick enough to call under the lock."""

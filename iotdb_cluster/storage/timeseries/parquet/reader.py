@@ -7,7 +7,6 @@ from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
-from itertools import takewhile
 from math import ceil
 from typing import Any
 
@@ -24,17 +23,15 @@ from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.parquet_leaves import read_leaves
 from iotdb_cluster.storage.columns.runs import Positions, Runs, RunStatistics, equal_numbers
 from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns, concatenated_cells
-from iotdb_cluster.storage.columns.values import NATIVE, NUMBERS, Times, text_bytes_of
+from iotdb_cluster.storage.columns.values import NATIVE
 from iotdb_cluster.storage.timeseries.parquet.compact_columns import CompactColumn, compact_decimals
 from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES, Scaling, unscale, with_plain
 from iotdb_cluster.storage.timeseries.parquet.doubled_columns import whole_signature
 from iotdb_cluster.storage.timeseries.parquet.format import (
     FIXED_COLUMNS,
     NOT_SCALED,
-    DevicePart,
     FileForm,
     FileIndex,
-    Fill,
     Signature,
     columns_by_type,
     read_index,
@@ -144,13 +141,6 @@ _ENTRY_BYTES = 500
 
 _TIMES = FIXED_COLUMNS.index("time")
 
-COLUMNS_TOGETHER = 16
-VALUES_TOGETHER = 16_384
-"""The most columns, and the most values, that are decoded in one call when a row group has few rows.
-
-Each call costs as much as decoding some thousand values.
-"""
-
 SHARED_ROWS = 16_384
 SHARED_PARTS = 8
 """The rows and the devices from which a row group's times and decimals are cached as small integers.
@@ -217,47 +207,10 @@ class FileReader:
         self._access = access
         self._path = file.directory_path
 
-    def times(self, part: DevicePart, *, keep: bool = False) -> Times:
-        """Return the timestamps of one device's rows in a row group. With `keep`, the whole column is cached."""
-        return self._sliced(part, _TIMES, keep=keep).values
-
-    def column(self, part: DevicePart, measurement: str, *, keep: bool = False) -> Column:
-        """Return a measurement's values in one device's rows of a row group.
-
-        With `keep`, the whole column stays in the cache.
-        """
-        position, data_type = self.index.columns[measurement]
-        if self.index.is_sparse:
-            column = self.sparse_columns(part.row_group).column(measurement, data_type)
-            return column.slice(part.first_row, part.first_row + part.rows)
-        return self._sliced(part, position, keep=keep)
-
-    def first_texts(self, part: DevicePart, measurement: str, low: int, high: int, max_bytes: int) -> Column:
-        """Return a measurement's strings in the rows from `low` up to `high` of `part`, or only the first of them.
-
-        If the row group's strings exceed both the cache and `LONG_TEXT_BYTES`, and the file is not sparse, the result
-        ends soon after it exceeds `max_bytes`, because further strings would be kept for nothing.
-        """
-        fits_cache = self.index.text_bytes(part.row_group) <= self._access.cache.limit_bytes
-        if fits_cache or self.index.is_sparse or not self._has_long_texts(part.row_group):
-            return self.column(part, measurement, keep=True).slice(low, high)
-        key = measurement, DataType.TEXT
-        pieces = []
-        size_bytes = 0
-        row = -part.first_row
-        # All batches are read, because only their total shows that no row was skipped.
-        for table in self._batches(part.row_group, [self._leaf_of_texts(self.index.columns[measurement][0])]):
-            begin, end = max(low - row, 0), min(high - row, len(table))
-            if begin < end and size_bytes <= max_bytes:
-                column = column_from_arrow(table.column(0), DataType.TEXT)
-                pieces.append(({key: column}, begin, end))
-                size_bytes += text_bytes_of(column.values[begin:end])
-            row += len(table)
-        return Column(*joined_column(pieces, key))
-
-    def is_filled(self, part: DevicePart, measurement: str) -> bool:
-        """True if a measurement has a value in every row of `part`, which is one device's rows in a row group."""
-        return self.index.fill_of(part, measurement) == Fill.ALL
+    def times(self, row_group: int) -> Column:
+        """Return the timestamps of a row group, which stay in the cache."""
+        times: Column | None = self._access.cache.get((self._path, row_group, _TIMES))
+        return self._decoded(row_group, [_TIMES], keep=True)[_TIMES] if times is None else times
 
     def has_statistics(self, rows: int | Positions) -> bool | Mask:
         """Tell whether a device with this many rows in a row group has statistics there. `rows` may be an array."""
@@ -343,7 +296,9 @@ class FileReader:
         least = found.partials["least"].copy()
         for number, own in equal_numbers(parts[found.runs[doubtful]]):
             (part,) = self.index.parts.listed(number, number + 1)
-            points = self._sliced(part, self._position_of(key), keep=True).present(self.times(part, keep=True))
+            whole = self.whole_columns(part.row_group, [None, key], keep=True)
+            times, values = (column.slice(part.first_row, part.first_row + part.rows) for column in whole)
+            points = values.present(times.values)
             items = doubtful[own]
             begins = points.times.searchsorted(found.first[items])
             ends = points.times.searchsorted(found.last[items], "right")
@@ -414,24 +369,6 @@ class FileReader:
         position = self.index.position_of(key)
         assert position is not None, f"{self._path} has no column {key}"
         return position
-
-    def _sliced(self, part: DevicePart, position: int, *, keep: bool) -> Column:
-        """Return one device's rows in a row group (`part`) from the column at `position`.
-
-        In a short row group, the next numeric columns may be decoded and cached, too, because a query often reads
-        several.
-        """
-        column: Column | None = self._access.cache.get((self._path, part.row_group, position))
-        if column is None:
-            rows, types, end = self.index.row_groups[part.row_group], self.index.types, position + 1
-            # Series are not read in the order of the columns, so the next columns must stay in the cache for a while.
-            if position != _TIMES and 2 * 8 * rows * len(types) <= self._access.cache.limit_bytes:
-                together = types[position - len(FIXED_COLUMNS) :][: min(COLUMNS_TOGETHER, VALUES_TOGETHER // rows)]
-                end = max(end, position + len(list(takewhile(NUMBERS.__contains__, together))))
-            # After a small part of a row group, its other parts are likely to be read.
-            keep = keep or end > position + 1 or 4 * part.rows < rows
-            column = self._decoded(part.row_group, list(range(position, end)), keep=keep)[position]
-        return column.slice(part.first_row, part.first_row + part.rows)
 
     def _decoded(self, row_group: int, positions: list[int], *, keep: bool) -> dict[int, Column]:
         """Decode the columns at ascending positions."""

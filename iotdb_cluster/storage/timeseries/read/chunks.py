@@ -36,6 +36,8 @@ its file or block. `WHOLE` is 1 if all its points are wanted and none may be del
 
 NO_PARTS = np.empty((0, 9), np.int64)
 
+_ALL_ROWS = slice(None)
+
 FEW_RANGES = 128
 """The number of ranges up to which a binary search in each is faster than numpy's steps for all of them."""
 
@@ -71,8 +73,8 @@ class Source(Protocol):
         Its column `DEVICE` is the position in `devices`.
         """
 
-    def times(self, chunk: int) -> Times:
-        """The times of all rows of a chunk."""
+    def times(self, chunk: int, rows: Positions | slice = _ALL_ROWS) -> Times:
+        """The times of some rows of a chunk. Choosing the rows here saves the conversion of the others."""
 
     def columns(self, chunk: int, keys: Sequence[ColumnKey], *, keep: bool) -> list[Column | None]:
         """All rows of some columns of a chunk. None for a column that the source does not have.
@@ -122,6 +124,13 @@ class FileSource:
 
     def parts_of(self, devices: tuple[str, ...]) -> Positions:
         index = self.reader.index
+        if len(devices) == 1:
+            # For a few parts, plain Python is several times as fast as the array operations below.
+            lines = [
+                (0, chunk, 0, begin, begin + rows, number, 1, first, last)
+                for chunk, begin, rows, first, last, _, number in index.parts_of(devices[0])
+            ]
+            return np.array(lines, np.int64) if lines else NO_PARTS
         starts, parts = index.part_starts, index.parts
         if devices == index.devices:
             found, device = np.arange(starts.at(len(devices))), np.repeat(np.arange(len(devices)), np.diff(starts[:]))
@@ -145,8 +154,8 @@ class FileSource:
             parts.max_time[found],
         ))  # fmt: skip
 
-    def times(self, chunk: int) -> Times:
-        return self.reader.whole_columns(chunk, [None], keep=True)[0].values
+    def times(self, chunk: int, rows: Positions | slice = _ALL_ROWS) -> Times:
+        return self.reader.times(chunk).where(rows).values
 
     def columns(self, chunk: int, keys: Sequence[ColumnKey], *, keep: bool) -> list[Column | None]:
         here = [key for key in keys if self.reader.index.position_of(key) is not None]
@@ -178,6 +187,16 @@ class FileSource:
             return np.zeros(len(parts), np.bool_)
         fills = index.parts.fill[parts[:, NUMBER]].tolist()
         return np.array([index.fills[fill][position - len(FIXED_COLUMNS)] != Fill.NONE for fill in fills], np.bool_)
+
+    def with_any_of(self, parts: Positions, measurements: frozenset[str]) -> Positions:
+        """Return those row ranges (`parts`) that may have a value in one of these measurements, by the file's index."""
+        index = self.reader.index
+        if index.doubled:
+            return parts
+        places = [index.columns[name][0] - len(FIXED_COLUMNS) for name in index.columns.keys() & measurements]
+        fills = [0] * len(parts) if len(index.fills) == 1 else index.parts.fill[parts[:, NUMBER]].tolist()
+        empty = {fill for fill in set(fills) if all(index.fills[fill][place] == Fill.NONE for place in places)}
+        return parts[[fill not in empty for fill in fills]] if empty else parts
 
     def is_filled_without(self, parts: Positions, measurements: Container[str]) -> Mask:
         """Return a mask of the row ranges (`parts`) in which a measurement outside of `measurements` fills each row."""
@@ -267,8 +286,8 @@ class BlockSource:
         """The positions of the devices whose rows are not in order."""
         return _common(self._index.unsorted, devices)[1] if self._index.unsorted else np.empty(0, np.int64)
 
-    def times(self, chunk: int) -> Times:
-        return self._times
+    def times(self, chunk: int, rows: Positions | slice = _ALL_ROWS) -> Times:
+        return self._times[rows]
 
     def columns(self, chunk: int, keys: Sequence[ColumnKey], *, keep: bool) -> list[Column | None]:
         found = [self.block.columns.get(key) for key in keys]
@@ -311,6 +330,11 @@ class Chunk:
 
     def rows_between(self, first: int | Times, last: int | Times) -> tuple[Positions, Positions]:
         """Return the begin and end of the rows with timestamps from `first` to `last` in each range of `parts`."""
+        if len(self.parts) == 1:
+            begin: int = self.parts.item(0, BEGIN)
+            times = self.source.times(self.number, slice(begin, self.parts.item(0, END)))
+            low, high = times.searchsorted(first), times.searchsorted(last, "right")
+            return np.atleast_1d(begin + low), np.atleast_1d(begin + high)
         times = self.source.times(self.number)
         begins, ends = self.parts[:, BEGIN].copy(), self.parts[:, END].copy()
         # A range of times mostly cuts a chunk on one side at most.
@@ -326,7 +350,9 @@ def chunks_of(parts: Positions, sources: Sequence[Source], columns: int = 2) -> 
 
     With `columns=1`, it is split only where the file or block changes.
     """
-    if len(parts):
+    if len(parts) == 1:
+        yield Chunk(sources[parts.item(0, SOURCE)], parts.item(0, CHUNK), parts)
+    elif len(parts):
         numbers = parts[:, SOURCE] if columns == 1 else parts[:, SOURCE] << 32 | parts[:, CHUNK]
         changes = (numbers[1:] != numbers[:-1]).nonzero()[0] + 1
         for begin, end in pairwise([0, *changes.tolist(), len(parts)]):
@@ -338,6 +364,11 @@ def between(parts: Positions, first: int | Times, last: int | Times) -> Position
 
     Parts that lose timestamps are no longer marked as `WHOLE`.
     """
+    if len(parts) == 1 and isinstance(first, int) and isinstance(last, int):
+        *place, whole, own_first, own_last = parts.tolist()[0]
+        span = max(own_first, first), min(own_last, last)
+        is_whole = whole and span == (own_first, own_last)
+        return np.array([(*place, is_whole, *span)], np.int64) if span[0] <= span[1] else NO_PARTS
     firsts = np.maximum(parts[:, FIRST], first)
     lasts = np.minimum(parts[:, LAST], last)
     (kept,) = (firsts <= lasts).nonzero()

@@ -138,7 +138,8 @@ class DatabaseReader:
     def close(self) -> None:
         """Release files and memory. A second call does nothing."""
         self._sources, self._files, self._blocks = [], [], []
-        self._view = replace(self._view, memory=())
+        if self._view.memory:
+            self._view = replace(self._view, memory=())
         action, self._on_close = self._on_close, None
         if action is not None:
             action()
@@ -182,19 +183,32 @@ class DatabaseReader:
         return DatabaseReader(view, self._access)
 
     def walk(
-        self, first: int, last: int, wanted: Wanted | None = None, *, newest_first: bool = False
+        self,
+        first: int,
+        last: int,
+        wanted: Wanted | None = None,
+        *,
+        newest_first: bool = False,
+        begins_small: bool = False,
     ) -> Iterator[FileBatch]:
         """Divide a time range into batches of so few files that the list of their row ranges fits into memory.
 
-        See `Timeline.walk`.
+        See `Timeline.walk`. A batch also has no files if the wanted series are deleted in all of them. With
+        `begins_small`, the first batch has one partition, and the batches grow from there.
         """
         most_files = min(self.timeline.files.settings.batch_files, 1 + _PARTS_OF_A_FILE_BATCH // len(self.devices))
         points = None if wanted is None else WantedPoints(wanted)
         if self._required is not None:
             keys, values = self._required
             points = WantedPoints(partial(_with_columns, wanted or self.rows_of, keys), values)
-        for batch in self.timeline.walk(first, last, points, newest_first=newest_first, most_files=most_files):
-            if batch.files or self._required is None:
+        first_files = 1 if begins_small else most_files
+        batches = self.timeline.walk(
+            first, last, points, newest_first=newest_first, first_files=first_files, most_files=most_files
+        )
+        for batch in batches:
+            if wanted is not None and self._is_deleted(batch, wanted):
+                yield batch._replace(files=())
+            elif batch.files or self._required is None:
                 yield batch
             else:
                 # A row may have its required point in memory, and its other values in a file.
@@ -208,9 +222,8 @@ class DatabaseReader:
         as the one before it.
         """
         for file_batch in self.walk(first, last, wanted, newest_first=newest_first):
-            needed = file_batch._replace(files=()) if self._is_deleted(file_batch, wanted) else file_batch
-            for span in _growing_spans(needed, self._blocks, newest_first=newest_first):
-                yield needed.narrowed(*span)
+            for span in _growing_spans(file_batch, self._blocks, newest_first=newest_first):
+                yield file_batch.narrowed(*span)
 
     def _is_deleted(self, file_batch: FileBatch, wanted: Wanted) -> bool:
         """True if each wanted series has a deletion that hides all its points in the files of a batch."""
@@ -275,6 +288,8 @@ class DatabaseReader:
             tables.append(found := self._parts_in(number, places, first, last))
             np.maximum.at(begins, found[:, DEVICE], found[:, FIRST])
         table = np.concatenate(tables)
+        if len(table) == 1 and table.item(0, SOURCE) < len(self._files):
+            return table
         table = self._with_sorted_memory(table, int(begins[table[:, DEVICE]].min(initial=last)), last)
         return self._with_covers(between(table, begins[table[:, DEVICE]], last))
 
@@ -351,7 +366,7 @@ class DatabaseReader:
         """Return the row ranges (parts) of the devices at `places` in the file or memory block `number`.
 
         They are cut to the timestamps from `first` to `last`. Ranges that lie entirely within a deletion of all
-        measurements are left out.
+        measurements are left out, and so are those without a chosen measurement.
         """
         source = self._sources[number]
         if source.min_time > last or source.max_time < first or first > last:
@@ -360,8 +375,15 @@ class DatabaseReader:
         parts = source.parts_of(self.devices if is_every else tuple(map(self.devices.__getitem__, places.tolist())))
         if first > source.min_time or last < source.max_time:
             parts = between(parts, first, last)
+        if not len(parts):
+            return NO_PARTS
+        if self._measurements is not None and isinstance(source, FileSource):
+            parts = source.with_any_of(parts, self._measurements)
         parts[:, SOURCE] = number
-        parts[:, DEVICE] = places[parts[:, DEVICE]]
+        if not is_every:
+            parts[:, DEVICE] = places[parts[:, DEVICE]]
+        if not self._deletions:
+            return parts
         removed = []
         for hits in self._relevant_hits(source, parts):
             parts[hits.places, WHOLE] = 0

@@ -4,7 +4,7 @@ A scan keeps no state between pages. Each page says how far it came, and the nex
 """
 
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 
 import numpy as np
@@ -30,6 +30,7 @@ from iotdb_cluster.storage.timeseries.read.page_reader import (
 )
 from iotdb_cluster.storage.timeseries.read.row_search import RowSearch
 from iotdb_cluster.storage.timeseries.read.scan_columns import ScanColumns
+from iotdb_cluster.storage.timeseries.read.single_device import single_device_page
 from iotdb_cluster.storage.timeseries.read.sparse_pages import sparse_page, suits_sparse_page
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
@@ -57,21 +58,36 @@ class DeviceScanner:
                 return empty_page(len(self.scan.devices))
             search = RowSearch(pages, limits, self.scan.first, self.scan.last)
             if self.scan.limit is not None:
-                return self._first_rows(pages, limits, *search.range_of(self.scan.limit))
+                return self.first_rows(pages, limits, *search.range_of(self.scan.limit))
             if self.scan.rows is RowChoice.NEWEST:
                 return self._page_of(pages, _newest_parts(pages, search), limits)
-            return self._first_rows(pages, limits, self.scan.first, self.scan.last)
+            return self.first_rows(pages, limits, self.scan.first, self.scan.last)
 
-    @contextmanager
-    def opened(self) -> Iterator[PageReader | None]:
-        """Open a `PageReader` on one state of the scan's devices, or give None if the store has none of them."""
-        devices = self.scan.devices
-        with ExitStack() as stack:
-            readers = [stack.enter_context(closing(each)) for each in self.open_devices(devices)]
+    def open(self) -> PageReader | None:
+        """Open a `PageReader` on one state of the scan's devices, or return None if the store has none of them.
+
+        The caller must close its `reader`.
+        """
+        readers = self.open_devices(self.scan.devices)
+        try:
             if len(readers) > 1:
                 # The caller still knows a database that has been replaced by several. It must route the scan again.
                 raise SlotMoving(f"the devices of a scan lie in {readers[0].database} and {readers[1].database}")
-            yield self._page_reader(readers[0]) if readers else None
+            return self._page_reader(readers[0]) if readers else None
+        except BaseException:
+            for reader in readers:
+                reader.close()
+            raise
+
+    @contextmanager
+    def opened(self) -> Iterator[PageReader | None]:
+        """Return a context with the result of `open`, which it closes at its end."""
+        pages = self.open()
+        try:
+            yield pages
+        finally:
+            if pages is not None:
+                pages.reader.close()
 
     def _page_reader(self, reader: DatabaseReader) -> PageReader:
         # The schema is read after the reader was opened. So it has the series of all values that the reader sees.
@@ -88,7 +104,8 @@ class DeviceScanner:
     def _columns(self) -> ScanColumns:
         return ScanColumns(self.scan, self.kinds_of(tuple(self.scan.devices)))
 
-    def _first_rows(self, pages: PageReader, limits: PageLimits, first: int, last: int) -> DevicePage:
+    def first_rows(self, pages: PageReader, limits: PageLimits, first: int, last: int) -> DevicePage:
+        """Return the first page of the rows from `first` to `last`."""
         if not pages.reader.timeline.is_long(first, last):
             return self._page_of(pages, pages.reader.parts(first, last), limits)
         extent = page_extent(pages, limits, first, last)
@@ -104,7 +121,8 @@ class DeviceScanner:
             parts = pages.parts_from(parts, 0, self.scan.resume)
         if suits_sparse_page(pages, parts):
             return sparse_page(pages, parts, limits)
-        return pages.page(_with_known_rows(pages, parts, limits), limits)
+        parts = _with_known_rows(pages, parts, limits)
+        return single_device_page(pages, parts, limits) or pages.page(parts, limits)
 
     def _newest_rows(self, limits: PageLimits) -> DevicePage:
         scan, columns = self.scan, self._columns()

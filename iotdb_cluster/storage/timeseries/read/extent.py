@@ -1,12 +1,15 @@
 """Tells how much must be read for a series, without reading it."""
 
 from dataclasses import dataclass
+from functools import partial
 
-from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
-from iotdb_cluster.storage.timeseries.read.database import SeriesView
-from iotdb_cluster.storage.timeseries.read.pieces import WholePart
-from iotdb_cluster.storage.timeseries.read.series_segments import file_batches_of, file_segments
+import numpy as np
 
+from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, END, FileSource
+from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, PageReader
+from iotdb_cluster.storage.timeseries.read.timeline import FileBatch
+
+_PAGE = PageLimits(cells=1 << 20, text_bytes=16 << 20)
 _EXACT_FILES = 512
 
 
@@ -30,8 +33,8 @@ class Extent:
         )
 
 
-def extent_of(view: SeriesView, access: FileAccess, first: int, last: int) -> Extent:
-    """Estimate how much a reader of this series must read between two timestamps, both included.
+def extent_of(pages: PageReader) -> Extent:
+    """Estimate how much the scan of a single series must read.
 
     Loading the indexes of years would take minutes. So after the first `_EXACT_FILES` files, only samples are examined,
     and each stands for the following files with similar measurements (the same `facts.kind`).
@@ -39,18 +42,19 @@ def extent_of(view: SeriesView, access: FileAccess, first: int, last: int) -> Ex
     files: set[str] = set()
     rows = 0
     share_of_kinds: dict[int | None, float] = {}
-    batches = file_batches_of(view, first, last)
+    reader, first, last = pages.reader, pages.scan.first, pages.scan.last
+    batches = reader.walk(first, last, partial(pages.wanted_series, 1))
     overlapping = {file.name: file for batch in batches for file in batch.files}
     for number, file in enumerate(overlapping.values()):
         if number < _EXACT_FILES or number % _EXACT_FILES == 0:
             share_of_kinds.clear()
         kind = None if file.facts is None else file.facts.kind
         if kind not in share_of_kinds:
-            sources = (each.source for each in file_segments(view, access, file, (first, last)))
-            parts = {each.part for each in sources if isinstance(each, WholePart)}
-            share_of_kinds[kind] = sum([part.rows for part in parts]) / file.rows
+            stored = reader.stored_parts(FileBatch(first, last, [file]), np.arange(1))
+            own = [parts for source, parts in stored if isinstance(source, FileSource)]
+            share_of_kinds[kind] = sum([int((parts[:, END] - parts[:, BEGIN]).sum()) for parts in own]) / file.rows
         if share_of_kinds[kind]:
             files.add(file.directory_path)
             rows += round(share_of_kinds[kind] * file.rows)
-    in_memory = sum(len(memory.points(first, last)) for memory in view.memory)
+    in_memory = sum(len(page.times) for page in pages.pages(reader.parts(first, last, files=()), _PAGE))
     return Extent(frozenset(files), rows, in_memory)

@@ -48,7 +48,8 @@ def page_extent(pages: PageReader, limits: PageLimits, first: int, last: int) ->
         return pages.wanted_series(count)
 
     index_bytes = 0
-    for batch in reader.walk(first, last, wanted):
+    # The first files often fill a small page.
+    for batch in reader.walk(first, last, wanted, begins_small=True):
         pages.check()
         for source, parts in reader.stored_parts(batch, np.flatnonzero(pages.in_request < count)):
             devices = pages.in_request[parts[:, DEVICE]]

@@ -278,7 +278,7 @@ class PageReader:
         chunks = list(self.reader.chunks(parts))
         of_chunks = [slice(*each) for each in pairwise(accumulate([len(each.parts) for each in chunks], initial=0))]
         sources = [_selection(parts[own, BEGIN], counts[own]) for own in of_chunks]
-        times = np.concatenate([each.source.times(each.number)[own] for each, own in zip(chunks, sources, strict=True)])
+        times = np.concatenate([each.source.times(each.number, own) for each, own in zip(chunks, sources, strict=True)])
         rows, targets = _merged(devices, counts, times, of_chunks, len(self.scan.devices))
         # Rows from `end` on may have more values in row ranges that were not chosen.
         count = len(rows.times) if end is None else rows.count_before(end)
@@ -287,7 +287,7 @@ class PageReader:
             end = rows.position_of(count)
         rows = rows.first(count)
         chosen = self.columns.of_devices(np.flatnonzero(rows.counts))
-        builder = _PageBuilder([*dict.fromkeys([*chosen, *self.columns.tested])], count)
+        builder = PageBuilder([*dict.fromkeys([*chosen, *self.columns.tested])], count)
         for chunk, source, target in zip(chunks, sources, targets, strict=True):
             self.check()
             if (copied := _within_page(source, target, count)) is not None:
@@ -302,7 +302,7 @@ class PageReader:
         existing = None if builder.exists.all() else np.flatnonzero(builder.exists)
         return rows if existing is None else rows.take(existing), builder.columns(chosen, existing), end
 
-    def _copy(self, chunk: Chunk, source: _Selection, target: _Selection, builder: _PageBuilder) -> None:
+    def _copy(self, chunk: Chunk, source: _Selection, target: _Selection, builder: PageBuilder) -> None:
         """Copy some rows of a chunk to their rows in the page."""
         keys = self._keys_in(chunk, builder)
         for key, column in zip(keys, visible_columns(self.reader, chunk, keys), strict=True):
@@ -314,7 +314,7 @@ class PageReader:
             exists = existing_rows(self.reader, chunk, self.columns.row_rule)
             builder.exists[target if exists is None else _some_of(target, np.flatnonzero(exists[source]))] = True
 
-    def _keys_in(self, chunk: Chunk, builder: _PageBuilder) -> list[ColumnKey]:
+    def _keys_in(self, chunk: Chunk, builder: PageBuilder) -> list[ColumnKey]:
         """The columns of the page that a chunk may have values for."""
         devices = self.in_request[chunk.parts[:, DEVICE]]
         if len(devices) == 1 and isinstance(chunk.source, FileSource) and chunk.source.file.is_tile:
@@ -332,7 +332,7 @@ def _positions_in(devices: Sequence[str], some: tuple[str, ...]) -> Positions:
     return np.fromiter(map(positions.__getitem__, some), np.int64, len(some))
 
 
-class _PageBuilder:
+class PageBuilder:
     """The columns of a page of rows while they are filled.
 
     A cell gets at most one value, because the reader hides values that were overwritten.

@@ -191,12 +191,11 @@ def runs_of(chunk: Chunk, rows: Positions) -> Positions:
     (gaps,) = ((rows[1:] != rows[:-1] + 1) | (part_of[1:] != part_of[:-1])).nonzero()
     firsts = np.append(0, gaps + 1)
     lasts = np.append(gaps, len(rows) - 1)
-    times = chunk.source.times(chunk.number)
     runs: Positions = parts[part_of[firsts]]
     runs[:, BEGIN] = rows[firsts]
     runs[:, END] = rows[lasts] + 1
-    runs[:, FIRST] = times[rows[firsts]]
-    runs[:, LAST] = times[rows[lasts]]
+    runs[:, FIRST] = chunk.source.times(chunk.number, rows[firsts])
+    runs[:, LAST] = chunk.source.times(chunk.number, rows[lasts])
     return runs
 
 

@@ -170,7 +170,7 @@ class RowSearch:
         rows = ranges(ends - counts if limit.is_newest else begins, counts)
         if not len(rows):
             return rows, rows
-        times = chunk.source.times(chunk.number)[rows if passing is None else passing[rows]]
+        times = chunk.source.times(chunk.number, rows if passing is None else passing[rows])
         return self._pages.in_request[chunk.parts[:, DEVICE]].repeat(counts), times
 
 

@@ -11,7 +11,7 @@ from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
 from iotdb_cluster.storage.columns.sparse import SparseColumns
 from iotdb_cluster.storage.columns.values import native
 from iotdb_cluster.storage.columns.widening import WideKeys
-from iotdb_cluster.storage.timeseries.parquet.format import FIXED_COLUMNS, DevicePart, FileIndex
+from iotdb_cluster.storage.timeseries.parquet.format import FIXED_COLUMNS, FileIndex
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader
 from iotdb_cluster.storage.timeseries.read.chunks import DEVICE, FileSource
@@ -32,8 +32,8 @@ class WideningReader(FileReader):
         self._stored = FileReader(access, file, index)
         self._wide_types = dict(keys)
 
-    def column(self, part: DevicePart, measurement: str, *, keep: bool = False) -> Column:
-        return self._wide_column(self._stored.column(part, measurement, keep=keep), measurement)
+    def times(self, row_group: int) -> Column:
+        return self._stored.times(row_group)
 
     def whole_columns(self, row_group: int, keys: Sequence[ColumnKey | None], *, keep: bool) -> list[Column]:
         stored_keys = [None if key is None else self._stored_key(key) for key in keys]

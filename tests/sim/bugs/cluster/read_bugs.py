@@ -18,7 +18,7 @@ from tests.sim.cluster.thresholds import has_low_thresholds
 from tests.sim.cluster.world import World
 
 _open_aggregates = _PageAggregator.__init__
-_last_point = Sources.last_point
+_find_last_points = Sources.find_last_points
 _page = DeviceScanner.page
 _search_batch = LastPointSearch._search_batch
 _homes = devices._homes
@@ -35,11 +35,14 @@ def overwritten_points_count_twice(self, scan, aggregation, pages):
     _open_aggregates(self, scan, aggregation, pages)
 
 
-def last_value_outlives_its_overwrite(self, series, first, last):
+async def last_value_outlives_its_overwrite(self, group, points, wanted, first, last):
     """A cache of last points only notices later times."""
-    point = _last_point(self, series, first, last)
-    known = vars(self._member(series.group).store).setdefault("last_values", {})
-    return point and (point[0], known.setdefault((series.path, point[0]), point[1]))
+    await _find_last_points(self, group, points, wanted, first, last)
+    known, series = vars(self.node.caches).setdefault("last_values", {}), points.series
+    for at in wanted[points.is_found[wanted]]:
+        key = series.keys[series.key_of[at]]
+        values = points.values[key[1]]
+        values[at] = known.setdefault((series.devices[series.device_of[at]], key, points.times[at]), values[at])
 
 
 def last_points_are_in_the_last_rows(self, reader, in_table, batch, wanted, choose_parts):
@@ -106,7 +109,7 @@ _UNCHECKED = _bug(devices, "ScanRequest", scan_names_no_slots, 0)
 BUGS = [
     (_bug(database_reader, "deletion_lookup", many_series_ignore_deletions, 10), _seeds_of(World)),
     (_bug(_PageAggregator, "__init__", overwritten_points_count_twice, 20), _seeds_of(World)),
-    (_bug(Sources, "last_point", last_value_outlives_its_overwrite, 20), _seeds_of(World, is_low=False)),
+    (_bug(Sources, "find_last_points", last_value_outlives_its_overwrite, 20), _seeds_of(World, is_low=False)),
     (_bug(LastPointSearch, "_search_batch", last_points_are_in_the_last_rows, 20), _seeds_of(World)),
     (_bug(DeviceScanner, "page", next_page_skips_a_row, 20), _seeds_of(World)),
     (_bug(DeviceScanner, "page", next_page_repeats_its_device, 20), _seeds_of(World)),

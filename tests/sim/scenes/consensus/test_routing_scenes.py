@@ -8,7 +8,7 @@ import pytest
 
 from iotdb_cluster.cluster.controllers.members.replicas import ReplicaController
 from iotdb_cluster.cluster.replication.runtime import unknown_group
-from iotdb_cluster.errors import RequestError, SlotMoving, StatusCode
+from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.protocol.wire import structs_v3
 from iotdb_cluster.protocol.wire.codec import Codec
 from iotdb_cluster.server.query.context import QueryContext, QueryTooLong
@@ -114,14 +114,14 @@ def without_replica(scene, database):
 @contextmanager
 def refusing_rows(*errors):
     """The next calls for rows fail with these errors, on whichever node."""
-    left, open_rows = list(errors), Fragments.open_rows
+    left, scan_devices = list(errors), Fragments.scan_devices
 
     async def refuse(self, request):
         if left:
             raise left.pop(0)
-        return await open_rows(self, request)
+        return await scan_devices(self, request)
 
-    with patch.object(Fragments, "open_rows", refuse):
+    with patch.object(Fragments, "scan_devices", refuse):
         yield
 
 
@@ -141,7 +141,7 @@ def test_a_query_waits_until_a_member_has_a_replica_and_ends_with_702_if_none_ge
 
 
 @pytest.mark.long
-def test_a_moved_slot_is_recognised_even_if_another_member_has_no_replica_or_refuses(scene):
+def test_a_moved_slot_is_read_even_if_a_member_has_no_replica_or_refuses(scene):
     before, begun = scene.owners(), []
     for path in before:
         query = PointQuery(scene, without_replica(scene, path))
@@ -150,8 +150,8 @@ def test_a_moved_slot_is_recognised_even_if_another_member_has_no_replica_or_ref
     scene.balanced()
     query, series = next((query, series) for path, query, series in begun if scene.owner(path) != before[path])
     for first_error in (unknown_group(series.group), RequestError("too many readers")):
-        with refusing_rows(first_error), pytest.raises(SlotMoving):
-            query.count(series)
+        with refusing_rows(first_error):
+            assert 1 == query.count(series)
 
 
 def test_a_query_that_times_out_on_another_node_says_so(scene):

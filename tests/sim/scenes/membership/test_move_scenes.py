@@ -132,7 +132,7 @@ def test_what_was_released_is_refused_and_never_found_empty() -> None:
         check_held(old, [slot_of(moved)])
 
 
-def test_a_query_learns_from_another_node_that_its_slot_has_moved_so_that_it_can_begin_again() -> None:
+def test_a_query_follows_a_slot_that_has_moved_since_it_found_its_series() -> None:
     scene = MovingScene(4).boot()
     scene.write_everywhere()
     before, begun = scene.owners(), []
@@ -144,12 +144,11 @@ def test_a_query_learns_from_another_node_that_its_slot_has_moved_so_that_it_can
     moved = [(query, series) for path, query, series in begun if scene.owner(path) != before[path]]
     assert moved
     for query, series in moved:
-        with pytest.raises(SlotMoving):
-            query.count(series)
+        assert 1 == query.count(series)
 
 
 @pytest.mark.parametrize("knows", [pytest.param(True, marks=pytest.mark.long), False], ids=["known", "not known yet"])
-def test_a_query_begins_again_if_the_group_of_its_series_has_ended(knows: bool) -> None:
+def test_a_query_goes_on_if_the_group_of_its_series_has_ended(knows: bool) -> None:
     scene = MovingScene(5).boot()
     scene.write_everywhere()
     leaving = scene.nodes[4]
@@ -164,8 +163,7 @@ def test_a_query_begins_again_if_the_group_of_its_series_has_ended(knows: bool) 
         scene.until(lambda: not any(each.node.groups.serving(group) for each in scene.nodes[:4]))
         scene.run_ms(500)
     assert knows != bool(node.node.cluster.state.members_of(group))
-    with pytest.raises(SlotMoving):
-        query.count(series)
+    assert 1 == query.count(series)
 
 
 class PatientScene(MovingScene):
