@@ -31,9 +31,24 @@ class Rows:
 
     times: Times
     columns: tuple[Column, ...]
+    ends: NDArray[np.int64] | None = None
+    """None, unless these are all rows of several devices, one after the other: then the position after each device.
+
+    A device may have no rows. No operator looks beyond these borders, or divides such a batch. `slice` and `take` drop
+    the borders.
+    """
 
     def __len__(self) -> int:
         return len(self.times)
+
+    @property
+    def device_ends(self) -> NDArray[np.int64]:
+        """Return `ends`, where rows without borders count as those of one device."""
+        return np.array([len(self)]) if self.ends is None else self.ends
+
+    @property
+    def device_counts(self) -> NDArray[np.int64]:
+        return np.diff(self.device_ends, prepend=0)
 
     @property
     def size_bytes(self) -> int:
@@ -50,7 +65,8 @@ class Rows:
         """Return the rows at which `keep` is true."""
         if keep.all():
             return self
-        return Rows(self.times[keep], tuple([column.where(keep) for column in self.columns]))
+        ends = None if self.ends is None else np.flatnonzero(keep).searchsorted(self.ends)
+        return Rows(self.times[keep], tuple([column.where(keep) for column in self.columns]), ends)
 
     def take(self, places: NDArray[np.intp]) -> Rows:
         """Return the rows at these positions, in this order."""
@@ -58,7 +74,11 @@ class Rows:
 
     def select(self, positions: Sequence[int]) -> Rows:
         """Return the same rows with only the columns at `positions`, in this order."""
-        return Rows(self.times, tuple([self.columns[position] for position in positions]))
+        return self.with_columns([self.columns[position] for position in positions])
+
+    def with_columns(self, columns: Iterable[Column]) -> Rows:
+        """Return rows with the same times and devices, and other columns."""
+        return Rows(self.times, tuple(columns), self.ends)
 
     def has_value(self) -> Mask:
         """Return a mask of the rows that have a value in at least one column."""
@@ -66,29 +86,6 @@ class Rows:
             return np.ones(len(self.times), np.bool_)
         masks = [column.valid for column in self.columns if column.valid is not None]
         return np.logical_or.reduce(masks) if masks else np.zeros(len(self.times), np.bool_)
-
-
-@value
-class RowsByDevice:
-    """The rows of several devices, one device after the other."""
-
-    rows: Rows
-    ends: NDArray[np.int64]
-    """For each device, the position after its last row. A device may have no rows."""
-
-    def __len__(self) -> int:
-        return len(self.rows)
-
-    @property
-    def counts(self) -> NDArray[np.int64]:
-        return np.diff(self.ends, prepend=0)
-
-    def where(self, keep: Mask) -> RowsByDevice:
-        """Return the rows at which `keep` is true."""
-        if keep.all():
-            return self
-        (kept,) = keep.nonzero()
-        return RowsByDevice(self.rows.take(kept), kept.searchsorted(self.ends))
 
 
 def empty_rows(data_types: Sequence[DataType]) -> Rows:

@@ -2,12 +2,12 @@
 
 import numpy as np
 
-from iotdb_cluster.server.query.operators.sort import NEWEST_FIRST, sorted_devices
-from iotdb_cluster.server.query.rows import Rows, RowsByDevice
+from iotdb_cluster.server.query.operators.sort import NEWEST_FIRST, _sorted_devices
+from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.storage.columns.frames import Column
 
 
 def test_rows_with_the_same_time_keep_their_order():
     """Overlapping windows that show their end have the same time if the end of the range cuts them."""
-    rows = RowsByDevice(Rows(np.array([1, 2, 2, 1, 2]), (Column(np.arange(5)),)), np.array([3, 5]))
-    assert [1, 2, 0, 4, 3] == sorted_devices(rows, [NEWEST_FIRST]).rows.columns[0].values.tolist()
+    rows = Rows(np.array([1, 2, 2, 1, 2]), (Column(np.arange(5)),), np.array([3, 5]))
+    assert [1, 2, 0, 4, 3] == _sorted_devices(rows, [NEWEST_FIRST]).columns[0].values.tolist()

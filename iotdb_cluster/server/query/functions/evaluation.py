@@ -90,17 +90,17 @@ class Batch:
 
     A subexpression that occurs several times is computed once, unless an overflow or `% 0` splits the batch.
 
-    If the rows are those of several devices, `ends` says where each one ends. No function looks beyond these borders.
+    If the rows are those of several devices, no function looks beyond the borders between them.
 
     All values are charged to `budget` before they are computed, so each method may raise its refusal. An `Evaluator`
     then divides the rows.
     """
 
-    def __init__(self, rows: Rows, layout: Layout, budget: ValueBudget, ends: Positions | None = None) -> None:
+    def __init__(self, rows: Rows, layout: Layout, budget: ValueBudget) -> None:
         self.rows = rows
         self.budget = budget
         self.times = rows.times
-        self._ends = ends
+        self._ends = rows.ends
         self._layout = layout
         self._kinds = layout.kinds
         self._nan_is_greatest = layout.nan_is_greatest

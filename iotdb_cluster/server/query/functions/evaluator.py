@@ -34,13 +34,16 @@ class PartSize:
 
 
 class Evaluator:
-    """Evaluates expressions for some rows of one device, and divides the rows as far as the memory requires.
+    """Evaluates expressions for some rows, and divides the rows as far as the memory requires.
 
     The results do not depend on the division: a function that needs other rows, such as `diff`, still sees all rows.
     Its results count towards the query's memory until `close`. The evaluators of one stream should share a `size`.
+
+    A batch of whole devices is never divided, because it can be read again with fewer devices. Its `size` is the
+    budget of the whole batch, which raises `BatchTooLarge`.
     """
 
-    def __init__(self, rows: Rows, layout: Layout, guard: Guard, size: PartSize | None = None) -> None:
+    def __init__(self, rows: Rows, layout: Layout, guard: Guard, size: PartSize | ValueBudget | None = None) -> None:
         self._rows = rows
         self._layout = layout
         self._guard = guard
@@ -54,6 +57,9 @@ class Evaluator:
         `compute` must have no effect, because it is called again with fewer rows if its values do not fit. Raises
         `QueryTooLarge` if those of a single row do not fit.
         """
+        if isinstance(self._size, ValueBudget):
+            yield compute(Batch(self._rows, self._layout, self._size))
+            return
         low = 0
         while True:
             high = min(len(self._rows), low + self._size.count)

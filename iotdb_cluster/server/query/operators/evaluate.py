@@ -12,7 +12,7 @@ from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.sql_types import stored_type
 from iotdb_cluster.server.query.functions.value_memory import ValueBudget
 from iotdb_cluster.server.query.operators.streams import Mapped, RowStream
-from iotdb_cluster.server.query.rows import CELL_BYTES, DataTypes, Rows, RowsByDevice, empty_rows
+from iotdb_cluster.server.query.rows import CELL_BYTES, DataTypes, Rows, empty_rows
 from iotdb_cluster.sql.expressions import Expression, text_of
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.mixed_numbers import IntegerRounded, in_common_type
@@ -31,33 +31,29 @@ Output = int | bytes | Expression | InCommonType | None
 """The source of a column: a column of the input, a label such as the device, an expression, or no values."""
 
 
-def filter_rows(stream: RowStream, layout: Layout, condition: Expression, guard: Guard) -> RowStream:
+def filter_rows(
+    stream: RowStream, layout: Layout, condition: Expression, guard: Guard, budget: ValueBudget | None = None
+) -> RowStream:
     """Return a stream of the rows for which a condition is true, for WHERE and HAVING.
 
     The rows get additional columns for the calls in `layout.carried`. No batch is divided, so rows that were in one
-    batch can still be passed to a function such as `diff`.
+    batch can still be passed to a function such as `diff`. Only a batch of whole devices has a `budget`.
     """
-    size = PartSize()
+    size = budget or PartSize()
 
     def of_batch(rows: Rows) -> Rows:
         with closing(Evaluator(rows, layout, guard, size)) as evaluator:
             mask = evaluator.joined(lambda batch: Column(batch.mask(condition))).values
-            return Rows(rows.times, (*rows.columns, *map(evaluator.column, layout.carried))).where(mask)
+            return rows.with_columns((*rows.columns, *map(evaluator.column, layout.carried))).where(mask)
 
     return Mapped(stream, (*stream.data_types, *[stored_type(call, layout.kinds) for call in layout.carried]), of_batch)
-
-
-def filter_devices(rows: RowsByDevice, layout: Layout, condition: Expression, budget: ValueBudget) -> RowsByDevice:
-    """Apply a condition to the rows of several devices, as `filter_rows` does for a stream. Raises `BatchTooLarge`."""
-    batch = Batch(rows.rows, layout, budget, rows.ends)
-    with_carried = Rows(batch.times, (*rows.rows.columns, *map(batch.column, layout.carried)))
-    return RowsByDevice(with_carried, rows.ends).where(batch.mask(condition))
 
 
 class Evaluated:
     """A stream with the computed `outputs` as its columns. Wide rows and long strings come in smaller batches.
 
-    If `needed` is given, a row is left out unless it has a value in one of these columns.
+    If `needed` is given, a row is left out unless it has a value in one of these columns. Only a batch of whole
+    devices has a `budget` (see `Evaluator`).
     """
 
     def __init__(
@@ -68,6 +64,7 @@ class Evaluated:
         data_types: DataTypes,
         guard: Guard,
         needed: range | None = None,
+        budget: ValueBudget | None = None,
     ) -> None:
         self.data_types = data_types
         self._stream = stream
@@ -75,7 +72,7 @@ class Evaluated:
         self._outputs = outputs
         self._guard = guard
         self._needed = needed
-        self._size = PartSize()
+        self._size = budget or PartSize()
         self._evaluator: Evaluator | None = None
         self._parts: Iterator[tuple[Rows, int]] = iter(())
 
@@ -100,7 +97,7 @@ class Evaluated:
         self._stream.close()
 
     def _computed(self, batch: Batch) -> tuple[Rows, int]:
-        rows = evaluated(batch, self._layout, self._outputs, self.data_types)
+        rows = _evaluated(batch, self._layout, self._outputs, self.data_types)
         if self._needed is not None:
             rows = rows.where(rows.select(self._needed).has_value())
         return rows, batch.budget.used_bytes
@@ -112,7 +109,7 @@ class Evaluated:
             self._evaluator = None
 
 
-def evaluated(batch: Batch, layout: Layout, outputs: Sequence[Output], data_types: DataTypes) -> Rows:
+def _evaluated(batch: Batch, layout: Layout, outputs: Sequence[Output], data_types: DataTypes) -> Rows:
     """Compute the columns of one batch."""
     columns: list[Column] = []
     for output, data_type in zip(outputs, data_types, strict=True):
@@ -129,7 +126,7 @@ def evaluated(batch: Batch, layout: Layout, outputs: Sequence[Output], data_type
             columns.append(_in_common_type(batch, layout, output.expression, data_type))
         else:
             columns.append(batch.column(output, data_type))
-    return Rows(batch.times, tuple(columns))
+    return batch.rows.with_columns(columns)
 
 
 def _in_common_type(batch: Batch, layout: Layout, expression: Expression, common: DataType) -> Column:

@@ -10,7 +10,7 @@ from iotdb_cluster.server.query.context import Guard
 from iotdb_cluster.server.query.functions.constants import date_number
 from iotdb_cluster.server.query.functions.numbers import distances, subtract
 from iotdb_cluster.server.query.operators.streams import Mapped, RowStream
-from iotdb_cluster.server.query.rows import Rows, RowsByDevice, append_batch, concat_rows, empty_rows
+from iotdb_cluster.server.query.rows import Rows, append_batch, concat_rows, empty_rows
 from iotdb_cluster.server.query.selection import OutputColumn
 from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.tree import FillMethod, GapFill
@@ -37,7 +37,8 @@ Interpolation needs several copies of a column, so larger batches are divided.
 def fill_gaps(stream: RowStream, fill: GapFill, columns: Mapping[int, OutputColumn], guard: Guard) -> RowStream:
     """Return a stream in which the nulls in `columns` are filled, wherever the method yields a value.
 
-    Timestamps must ascend for the method `previous`. For the others, they may also descend.
+    Timestamps must ascend for the method `previous`. For the others, they may also descend. No device gets a value
+    from another.
     """
     if fill.method is FillMethod.LINEAR:
         return _Interpolated(stream, {at: each for at, each in columns.items() if each.data_type in NUMBERS}, guard)
@@ -45,13 +46,14 @@ def fill_gaps(stream: RowStream, fill: GapFill, columns: Mapping[int, OutputColu
 
     def filled(rows: Rows) -> Rows:
         found = list(rows.columns)
+        firsts = 0 if rows.ends is None else (rows.ends - rows.device_counts).repeat(rows.device_counts)
         for place, output in columns.items():
             if fill.constant is not None:
                 found[place] = _fill_constant(found[place], output, fill.constant)
             else:
-                found[place] = _fill_previous(found[place], rows.times, before[place], fill.within)
+                found[place] = _fill_previous(found[place], rows.times, before[place], fill.within, firsts)
                 before[place] = _point_of(rows.columns[place], rows.times, -1) or before[place]
-        return Rows(rows.times, tuple(found))
+        return rows.with_columns(found)
 
     return Mapped(stream, stream.data_types, filled)
 
@@ -92,37 +94,18 @@ async def fill_newest(stream: RowStream, count: int, places: Sequence[int], with
         guard.track_memory(parts, 0)
 
 
-def fill_devices(rows: RowsByDevice, fill: GapFill, columns: Mapping[int, OutputColumn]) -> RowsByDevice:
-    """Fill nulls like `fill_gaps`, in all rows of several devices at once. No device gets a value from another."""
-    times, filled = rows.rows.times, list(rows.rows.columns)
-    for place, output in columns.items():
-        column = filled[place]
-        if column.valid is None or not len(rows):
-            continue
-        if fill.method is FillMethod.LINEAR:
-            if output.data_type in NUMBERS and column.valid.any():
-                interpolate = _fill_dates if output.logical_type is LogicalType.DATE else _fill_linear
-                filled[place] = _between_values(column, rows, partial(interpolate, before=None, after=None))
-        elif fill.constant is not None:
-            filled[place] = _fill_constant(column, output, fill.constant)
-        else:
-            firsts = (rows.ends - rows.counts).repeat(rows.counts)
-            filled[place] = _fill_previous(column, times, None, fill.within, firsts)
-    return RowsByDevice(Rows(times, tuple(filled)), rows.ends)
-
-
-def _between_values(column: Column, rows: RowsByDevice, interpolate: Callable[[Column, Times], Column]) -> Column:
+def _between_values(column: Column, rows: Rows, interpolate: Callable[[Column, Times], Column]) -> Column:
     """Interpolate only in the rows between the first and the last value of each device.
 
     No gap in these rows spans two devices.
     """
     assert column.valid is not None, "there are gaps"
     (known,) = column.valid.nonzero()
-    borders = known.searchsorted(np.append([0], rows.ends))
+    borders = known.searchsorted(np.append([0], rows.device_ends))
     has_values = borders[1:] > borders[:-1]
     firsts, lasts = known[borders[:-1][has_values]], known[borders[1:][has_values] - 1]
     inner = ranges(firsts, lasts - firsts + 1)
-    filled = interpolate(column.where(inner), rows.rows.times[inner])
+    filled = interpolate(column.where(inner), rows.times[inner])
     values, valid = column.values.copy(), column.valid.copy()
     values[inner] = filled.values
     valid[inner] = True
@@ -160,15 +143,18 @@ class _Interpolated:
                 self._before[place] = last
             if column.valid is None or not (before or last):
                 continue
+            fill = _fill_dates if output.logical_type is LogicalType.DATE else _fill_linear
+            if rows.ends is not None:
+                filled[place] = _between_values(column, rows, partial(fill, before=None, after=None))
+                continue
             while not column.valid[-1] and not firsts and await self._read():
                 pass
             if not (last or firsts):
                 continue  # The series has ended.
-            fill = _fill_dates if output.logical_type is LogicalType.DATE else _fill_linear
             filled[place] = fill(column, rows.times, before, firsts[0] if firsts else None)
         self._waiting_bytes -= rows.size_bytes
         self._guard.track_memory(self, self._waiting_bytes)
-        return Rows(rows.times, tuple(filled))
+        return rows.with_columns(filled)
 
     def close(self) -> None:
         self._waiting.clear()
@@ -182,8 +168,9 @@ class _Interpolated:
             return False
         rows = await self._stream.next_rows()
         self._has_ended = not len(rows)
-        for begin in range(0, len(rows), _ROWS_AT_ONCE):
-            part = rows.slice(begin, begin + _ROWS_AT_ONCE)
+        count = _ROWS_AT_ONCE if rows.ends is None else max(1, len(rows))
+        for begin in range(0, len(rows), count):
+            part = rows.slice(begin, begin + count)
             self._waiting.append(part)
             self._waiting_bytes += part.size_bytes
             for place, firsts in self._firsts.items():

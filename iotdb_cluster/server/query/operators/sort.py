@@ -1,6 +1,7 @@
 """Reads all rows of a stream into memory, and sorts them."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
@@ -10,7 +11,7 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.server.query.context import Guard
 from iotdb_cluster.server.query.operators.streams import Computed, RowStream
-from iotdb_cluster.server.query.rows import Rows, RowsByDevice, append_batch, concat_columns
+from iotdb_cluster.server.query.rows import Rows, append_batch, concat_columns
 from iotdb_cluster.storage.columns.frames import Column, Mask
 
 _LEAST_SORTED = 4_096
@@ -42,7 +43,7 @@ def materialize(
     """Return a stream that has all rows of `stream` in one batch, sorted by `keys` if there are any.
 
     The sort is stable. With `keys` and a `limit`, only the first sorted rows are needed, and the others are dropped
-    during the read.
+    during the read. A batch of several devices is complete, and the rows of each device are sorted by themselves.
     """
     owner = object()
 
@@ -52,6 +53,8 @@ def materialize(
         extra = _COPIED_BYTES + (_ORDER_BYTES if keys else 0)
         while len(rows := await stream.next_rows()):
             guard.check()
+            if rows.ends is not None:
+                return _sorted_devices(rows, keys)
             if keys and limit is not None:
                 rows = _only_candidates(rows, keys[0], limit)
             append_batch(parts, rows)
@@ -71,20 +74,20 @@ def materialize(
     return Computed(stream.data_types, [read], free)
 
 
-def sorted_devices(rows: RowsByDevice, keys: Sequence[SortColumn]) -> RowsByDevice:
+def _sorted_devices(rows: Rows, keys: Sequence[SortColumn]) -> Rows:
     """Sort the rows of each device, which are in order of time. The sort is stable."""
-    if not keys or not len(rows):
+    if not keys:
         return rows
-    counts = rows.counts
+    ends, counts = rows.device_ends, rows.device_counts
     # Rows with the same time must keep their order, so they cannot simply be reversed.
-    (ties,) = (np.diff(rows.rows.times) == 0).nonzero()
-    if keys[0] == NEWEST_FIRST and np.isin(ties + 1, rows.ends).all():
-        order = (2 * rows.ends - counts - 1).repeat(counts) - np.arange(len(rows))
+    (ties,) = (np.diff(rows.times) == 0).nonzero()
+    if keys[0] == NEWEST_FIRST and np.isin(ties + 1, ends).all():
+        order = (2 * ends - counts - 1).repeat(counts) - np.arange(len(rows))
     else:
         devices = Column(np.arange(len(counts)).repeat(counts))
-        columns = [Column(rows.rows.times), *rows.rows.columns, devices]
-        order = _order(columns, [SortColumn(len(rows.rows.columns)), *keys])
-    return RowsByDevice(rows.rows.take(order), rows.ends)
+        columns = [Column(rows.times), *rows.columns, devices]
+        order = _order(columns, [SortColumn(len(rows.columns)), *keys])
+    return replace(rows.take(order), ends=ends)
 
 
 def _joined(parts: list[Rows], keys: Sequence[SortColumn], limit: int | None) -> Rows:

@@ -21,12 +21,14 @@ from iotdb_cluster.server.query.aggregate.operators import (
 )
 from iotdb_cluster.server.query.aggregate.source_choice import can_scan_aggregates
 from iotdb_cluster.server.query.aggregate.weighted import WeightedAggregator
+from iotdb_cluster.server.query.context import Guard
 from iotdb_cluster.server.query.functions.calendar import Calendar
 from iotdb_cluster.server.query.functions.evaluation import needs_all_rows
 from iotdb_cluster.server.query.functions.evaluator import Evaluator
 from iotdb_cluster.server.query.functions.groups import kept_rows, row_groups
 from iotdb_cluster.server.query.functions.options import flag
-from iotdb_cluster.server.query.functions.sql_types import kind_of, stored_as
+from iotdb_cluster.server.query.functions.sql_types import kind_of
+from iotdb_cluster.server.query.functions.value_memory import ValueBudget
 from iotdb_cluster.server.query.functions.windows import Grid, Groups, block_size
 from iotdb_cluster.server.query.operators.evaluate import filter_rows
 from iotdb_cluster.server.query.operators.sort import materialize
@@ -35,7 +37,7 @@ from iotdb_cluster.server.query.plan.merged_classes import MergedClasses
 from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope, joined_scope
 from iotdb_cluster.server.query.plan.weighted_clauses import range_of
 from iotdb_cluster.server.query.predicates import Predicate, all_of, time_range
-from iotdb_cluster.server.query.rows import DataTypes, Rows, concat_columns, empty_rows
+from iotdb_cluster.server.query.rows import Rows, concat_columns, empty_rows
 from iotdb_cluster.server.query.scan.read_ahead import DeviceRead, ReadAhead
 from iotdb_cluster.server.query.scan.row_scan import scan_rows
 from iotdb_cluster.server.query.scan.scan_conditions import scan_condition
@@ -72,6 +74,22 @@ def filtered_rows(scope: Scope, times: Predicate | None, sources: Sources, limit
         return stream
     stream = materialize(stream, sources.context) if needs_all_rows(residual) else stream
     return filter_rows(stream, scope.layout, residual, sources.context)
+
+
+def groups_of_rows(
+    scope: Scope, rows: Rows, grouping: Grouping, guard: Guard, budget: ValueBudget | None = None
+) -> tuple[Rows, Groups]:
+    """Find the groups whose borders depend on the rows, such as sessions. No group spans two devices.
+
+    Returns the rows that count, and the groups as ranges of their positions.
+    """
+    control, kind = None, None
+    if scope.control is not None and len(rows):
+        with closing(Evaluator(rows, scope.layout, guard, budget)) as evaluator:
+            control, kind = evaluator.column(scope.control), kind_of(scope.control, scope.kinds)
+        if (is_kept := kept_rows(grouping, control)) is not None:
+            rows, control = rows.where(is_kept), control.where(is_kept)
+    return rows, row_groups(grouping, rows.times, control, kind, rows.device_ends)
 
 
 class AggregatePlanner:
@@ -139,7 +157,7 @@ class AggregatePlanner:
                 scope.where is None and (scope.unweighted is None or scope.unweighted.stored is not None)
             )
             # Strings have no known size, so they must not wait in memory.
-            can_share = can_share and DataType.TEXT not in _types_of(scope)
+            can_share = can_share and DataType.TEXT not in scope.result_types
             own = max(len(scope.series), len(scope.aggregates)) if can_share else most + 1
             if run and size + own > most:
                 yield tuple(run)
@@ -157,20 +175,20 @@ class AggregatePlanner:
         scope = scopes[0] if len(scopes) == 1 else joined_scope(scopes)
         if self.calendar is None and self._grouping is not None:
             of_rows = self._weighted_groups_of_rows if scope.weighted else self._groups_of_rows
-            return Computed(_types_of(scope), [partial(of_rows, scope, self._grouping)])
+            return Computed(scope.result_types, [partial(of_rows, scope, self._grouping)])
         grids = iter([Grid(1)]) if self.calendar is None else self.calendar.grids(numbers)
         if self._merged is not None:
-            return Computed(_types_of(scope), chain.from_iterable(map(self._merged.steps, repeat(scopes), grids)))
+            return Computed(scope.result_types, chain.from_iterable(map(self._merged.steps, repeat(scopes), grids)))
         others = scope.unweighted
         inputs = self._inputs(others) if others is not None and others.stored is None else None
         if self.calendar is None or self.calendar.is_regular:
             return self._windows(scope, next(grids), inputs)
-        return Concat(_types_of(scope), map(self._windows, repeat(scope), grids, repeat(inputs)))
+        return Concat(scope.result_types, map(self._windows, repeat(scope), grids, repeat(inputs)))
 
     def _windows(self, scope: Scope, grid: Grid, inputs: Sequence[Input] | None) -> RowStream:
         if scope.weighted:
             blocks = grid.blocks(_column_count(scope))
-            return Computed(_types_of(scope), (partial(self._with_weighted, scope, each, inputs) for each in blocks))
+            return Computed(scope.result_types, (partial(self._with_weighted, scope, each, inputs) for each in blocks))
         plan, condition = scope.pushed_calls, all_of(self._times, scope.pushed[0])
         if plan is not None and can_scan_aggregates(plan, condition):
             aggregators = partial(aggregator_of, self._sources.finder)
@@ -182,7 +200,7 @@ class AggregatePlanner:
         async def of_block(block: Grid) -> Rows:
             return await rows_of(Groups.of(block), block.lasts() if self._shows_last else block.starts())
 
-        return Computed(_types_of(scope), window_steps(self._context, grid, len(scope.aggregates), of_block))
+        return Computed(scope.result_types, window_steps(self._context, grid, len(scope.aggregates), of_block))
 
     async def _with_weighted(self, scope: Scope, block: Grid, inputs: Sequence[Input] | None) -> Rows:
         """Compute a block of windows for a scope with time-weighted aggregates.
@@ -212,7 +230,7 @@ class AggregatePlanner:
         assert isinstance(grouping, VariationGroups), "other groups of rows are refused"
         rows = await self._groups_of_rows(scope.for_row_groups(ignores_null=grouping.ignore_null), grouping)
         if not len(rows):
-            return empty_rows(_types_of(scope))
+            return empty_rows(scope.result_types)
         starts, lasts = rows.times, np.append(rows.times[1:] - 1, GREATEST_TIME)
         size = block_size(_column_count(scope))
         blocks = [
@@ -229,16 +247,10 @@ class AggregatePlanner:
     async def _groups_of_rows(self, scope: Scope, grouping: Grouping) -> Rows:
         """Aggregate sessions and other groups whose borders depend on the rows. All rows are read into memory."""
         with closing(self._all_rows(scope)) as everything:
-            rows, control, kind = await everything.next_rows(), None, None
-            if scope.control is not None:
-                with closing(Evaluator(rows, scope.layout, self._context)) as evaluator:
-                    control, kind = evaluator.column(scope.control), kind_of(scope.control, scope.kinds)
-                if (kept := kept_rows(grouping, control)) is not None:
-                    rows, control = rows.where(kept), control.where(kept)
-            positions = row_groups(grouping, rows.times, control, kind, np.array([len(rows)]))
+            rows, positions = groups_of_rows(scope, await everything.next_rows(), grouping, self._context)
             groups = Groups(rows.times[positions.starts], rows.times[positions.lasts])
             if not groups.count:
-                return empty_rows(_types_of(scope))
+                return empty_rows(scope.result_types)
             inputs = [Input(lambda *_: in_memory(rows, everything.data_types), scope.layout, scope.feeds)]
             return await aggregate_rows(inputs, scope.aggregates, scope.rules, self._context, groups, groups.starts)
 
@@ -306,10 +318,6 @@ def _total(columns: Sequence[Column]) -> Column:
             np.add(total, column.values, out=total, where=valid)
             has_value |= valid
     return Column(total, None if has_value.all() else has_value)
-
-
-def _types_of(scope: Scope) -> DataTypes:
-    return (*[stored_as(scope.kinds[call]) for call in scope.aggregates], DataType.INT64)
 
 
 def _divided_feeds(scope: Scope, feeds: Sequence[Feed]) -> Iterator[tuple[list[str], list[Feed]]]:

@@ -6,21 +6,17 @@ from dataclasses import replace
 import numpy as np
 
 from iotdb_cluster.server.query.context import BatchTooLarge
-from iotdb_cluster.server.query.functions.evaluation import Batch
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.value_memory import ValueBudget
 from iotdb_cluster.server.query.functions.windows import BLOCK_CELLS
-from iotdb_cluster.server.query.operators.evaluate import evaluated, filter_devices
-from iotdb_cluster.server.query.operators.fill import fill_devices
-from iotdb_cluster.server.query.operators.sort import sorted_devices
-from iotdb_cluster.server.query.operators.streams import Computed, RowStream
+from iotdb_cluster.server.query.operators.streams import Computed, RowStream, in_memory
 from iotdb_cluster.server.query.plan.aggregate_planner import AggregatePlanner
-from iotdb_cluster.server.query.plan.class_rows import ClassRows
+from iotdb_cluster.server.query.plan.class_rows import ClassRows, only_batch
 from iotdb_cluster.server.query.plan.device_scopes import DeviceScopes
 from iotdb_cluster.server.query.plan.device_sources import DeviceSource
-from iotdb_cluster.server.query.plan.row_order import RowOrder
+from iotdb_cluster.server.query.plan.result_chain import ResultChain
 from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope
-from iotdb_cluster.server.query.rows import DataTypes, Rows, RowsByDevice, concat_rows, empty_rows
+from iotdb_cluster.server.query.rows import Rows, concat_rows, empty_rows
 from iotdb_cluster.server.query.scan.devices import edge_times
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.whole_devices import SMALL_OFFER, Offers
@@ -29,10 +25,7 @@ from iotdb_cluster.types.devices import RowChoice, RowLimit
 
 
 class DeviceBatches:
-    """Computes the result rows of ALIGN BY DEVICE, for many devices at a time.
-
-    `types` has the types of the device column, the outputs and the keys of ORDER BY.
-    """
+    """Computes the result rows of ALIGN BY DEVICE, for many devices at a time."""
 
     def __init__(
         self,
@@ -40,16 +33,15 @@ class DeviceBatches:
         bound: BoundQuery,
         scopes: DeviceScopes,
         aggregates: AggregatePlanner,
-        order: RowOrder,
-        types: DataTypes,
+        chain: ResultChain,
     ) -> None:
         self._finder = finder
         self._bound = bound
         self._scopes = scopes
-        self._order = order
-        self._types = types
+        self._chain = chain
+        self._types = chain.types
         self._source = DeviceSource(finder, bound, scopes, aggregates.calendar, aggregates.weighted)
-        width = max(len(types), *[len(scope.aggregates) for scope in scopes.samples.values()])
+        width = max(len(chain.types), *[len(scope.aggregates) for scope in scopes.samples.values()])
         self._most = max(1, BLOCK_CELLS // (self._source.window_count * width))
         self._done = 0
         """The number of devices that were read."""
@@ -98,7 +90,7 @@ class DeviceBatches:
         try:
             with self._finder.context.batch(is_divisible=True):
                 batch = await self._source.read(offered, budget)
-            parts = [part._replace(rows=self._answer(part.scope, part.rows, budget)) for part in batch.parts]
+            parts = [await self._answer(part, budget) for part in batch.parts]
         except ExpressionRefused, BatchTooLarge:
             # A device whose values are too large is also computed alone in the end, a few rows or windows at a time.
             self._offers.shrink(offered.stop - offered.start)
@@ -107,31 +99,12 @@ class DeviceBatches:
         self._offers.note(batch.device_count, max(batch.share, budget.share))
         return self._joined(parts, offered.start)
 
-    def _answer(self, scope: Scope, rows: RowsByDevice, budget: ValueBudget) -> RowsByDevice:
-        """Turn the rows of devices that share one scope into rows of the result, except for the column `Device`.
-
-        This applies HAVING, computes the outputs, and passes the rows to `_sorted_and_filled`.
-        """
+    async def _answer(self, part: ClassRows, budget: ValueBudget) -> ClassRows:
+        """Turn the rows of devices that share one scope into rows of the result, except for the column `Device`."""
         self._finder.context.check()
-        if scope.having is not None and len(rows):
-            rows = filter_devices(rows, scope.result_layout, scope.having, budget)
-        if not len(rows):
-            return RowsByDevice(empty_rows(self._types), rows.ends)
-        # The place of the label stays empty until the classes are joined.
-        batch = Batch(rows.rows, scope.result_layout, budget, rows.ends)
-        outputs = evaluated(batch, scope.result_layout, scope.projection[1:], self._types[1:])
-        rows = RowsByDevice(Rows(outputs.times, (Column(outputs.times), *outputs.columns)), rows.ends)
-        if self._bound.drops_empty_rows(scope):
-            rows = rows.where(outputs.select(range(len(scope.outputs))).has_value())
-        return self._sorted_and_filled(scope, rows)
-
-    def _sorted_and_filled(self, scope: Scope, rows: RowsByDevice) -> RowsByDevice:
-        """Apply FILL to the rows of each device while they are in order of time, and then ORDER BY."""
-        fill, order = self._bound.query.fill, self._order
-        if fill is not None:
-            rows = fill_devices(rows, fill, self._bound.filled_columns(scope))
-        # A sort over all devices orders the rows of each one, too.
-        return rows if order.across_scopes else sorted_devices(rows, order.within_scope)
+        stream = in_memory(part.rows, part.scope.result_types)
+        result = self._chain.result(part.scope, stream, budget)
+        return part._replace(rows=await only_batch(result, part.rows.device_ends))
 
     def _joined(self, parts: Sequence[ClassRows], first: int) -> Rows:
         """Join the rows of all device classes (sets of similar devices) in device order, and add the column `Device`.
@@ -141,9 +114,9 @@ class DeviceBatches:
         if not parts:
             return empty_rows(self._types)
         unlabelled = range(1, len(self._types))
-        rows = concat_rows([part.rows.rows.select(unlabelled) for part in parts], self._types[1:])
+        rows = concat_rows([part.rows.select(unlabelled) for part in parts], self._types[1:])
         places = np.concatenate([part.places for part in parts])
-        counts = np.concatenate([part.rows.counts for part in parts])
+        counts = np.concatenate([part.rows.device_counts for part in parts])
         if len(parts) > 1:
             order = np.argsort(places)
             rows = rows.take(ranges((counts.cumsum() - counts)[order], counts[order]))

@@ -1,16 +1,19 @@
 """Reads the rows that meet WHERE for a batch of devices, whose classes each have a scope (`device_scopes.py`)."""
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.server.query.context import Guard
 from iotdb_cluster.server.query.functions.evaluation import needs_all_rows
 from iotdb_cluster.server.query.functions.value_memory import ValueBudget
-from iotdb_cluster.server.query.operators.evaluate import filter_devices
+from iotdb_cluster.server.query.operators.evaluate import filter_rows
+from iotdb_cluster.server.query.operators.streams import RowStream, all_rows, in_memory
 from iotdb_cluster.server.query.plan.scopes import Scope
 from iotdb_cluster.server.query.predicates import Predicate, all_of, holds, time_range
-from iotdb_cluster.server.query.rows import RowsByDevice
+from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.scan_conditions import ScanCondition, scan_condition
 from iotdb_cluster.server.query.scan.whole_devices import read_whole_devices, rows_in
@@ -26,7 +29,7 @@ class ClassRows(NamedTuple):
     scope: Scope
     places: Positions
     """The ascending positions of the devices in their batch."""
-    rows: RowsByDevice
+    rows: Rows
 
 
 class DeviceBatch(NamedTuple):
@@ -64,7 +67,8 @@ class ClassReader:
             for number, in_page in equal_numbers(class_of[places]):
                 for scope in self._scopes[number]:
                     self._finder.context.check()
-                    rows = _passing(scope, rows_in(page, in_page, scope.columns), self._untested[scope], budget)
+                    rows = rows_in(page, in_page, scope.columns)
+                    rows = await _passing(scope, rows, self._untested[scope], self._finder.context, budget)
                     parts.append(ClassRows(scope, places[in_page], rows))
         return DeviceBatch(whole.device_count, parts, whole.share)
 
@@ -88,15 +92,22 @@ class ClassReader:
             self.scans.append(DeviceScan((), names, *scanned.bounds, choice, condition=scanned.values))
 
 
-def _passing(scope: Scope, rows: RowsByDevice, untested: Predicate | None, budget: ValueBudget) -> RowsByDevice:
+async def _passing(scope: Scope, rows: Rows, untested: Predicate | None, guard: Guard, budget: ValueBudget) -> Rows:
     """Keep only the rows that meet WHERE and have a value for the scope, as `filtered_rows` does for one device.
 
     A scan that several classes of devices share also returns rows that only the other classes need.
     """
     making_count = len(scope.series) if scope.aggregates or scope.scanned is None else scope.scanned
-    is_kept = rows.rows.select(range(making_count)).has_value()
-    rows = rows.where(is_kept if untested is None else is_kept & holds(untested, rows.rows))
+    is_kept = rows.select(range(making_count)).has_value()
+    rows = rows.where(is_kept if untested is None else is_kept & holds(untested, rows))
     residual = scope.pushed[1]
-    if residual is None or not len(rows):
+    if residual is None:
         return rows
-    return filter_devices(rows, scope.layout, residual, budget)
+    stream = in_memory(rows, tuple([data_type for _, data_type in scope.columns]))
+    return await only_batch(filter_rows(stream, scope.layout, residual, guard, budget), rows.device_ends)
+
+
+async def only_batch(stream: RowStream, ends: Positions) -> Rows:
+    """Return the rows of a stream that was made of one batch of devices with these `ends`, even if none is left."""
+    rows = await all_rows(stream)
+    return rows if len(rows) else replace(rows, ends=np.zeros_like(ends))

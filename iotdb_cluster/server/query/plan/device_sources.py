@@ -12,15 +12,14 @@ from iotdb_cluster.server.query.aggregate.source_choice import can_scan_aggregat
 from iotdb_cluster.server.query.aggregate.weighted import CallOfDevices, WeightedAggregator
 from iotdb_cluster.server.query.functions.calendar import Calendar
 from iotdb_cluster.server.query.functions.evaluation import Batch
-from iotdb_cluster.server.query.functions.groups import kept_rows, row_groups
-from iotdb_cluster.server.query.functions.sql_types import kind_of
 from iotdb_cluster.server.query.functions.value_memory import ValueBudget
 from iotdb_cluster.server.query.functions.windows import Grid, Groups
+from iotdb_cluster.server.query.plan.aggregate_planner import groups_of_rows
 from iotdb_cluster.server.query.plan.class_rows import ClassReader, ClassRows, DeviceBatch
 from iotdb_cluster.server.query.plan.device_scopes import DeviceScopes
 from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope, joined_scope
 from iotdb_cluster.server.query.predicates import all_of, time_range
-from iotdb_cluster.server.query.rows import Rows, RowsByDevice, concat_columns
+from iotdb_cluster.server.query.rows import Rows, concat_columns
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.sql.tree import Grouping, TimeGroups
 from iotdb_cluster.storage.columns.frames import Column
@@ -84,7 +83,7 @@ class DeviceSource:
     async def _read_unweighted(self, devices: Values, class_of: Positions, budget: ValueBudget) -> DeviceBatch:
         if self._has_partials:
             results_by_class = await self._from_partials(devices, class_of)
-            columns = [column for part in results_by_class for column in part.rows.rows.columns]
+            columns = [column for part in results_by_class for column in part.rows.columns]
             share = sum([text_bytes_of(column.values) for column in columns]) / self._finder.node.result_page_bytes
             return DeviceBatch(len(devices), results_by_class, share)
         batch = await self.reader.read(devices, class_of, budget)
@@ -101,7 +100,7 @@ class DeviceSource:
     ) -> list[ClassRows]:
         """Return the results of all aggregates. `others` has those that are not time-weighted, where there are any."""
         samples = self._scopes.samples
-        known = [(samples[int(class_of[part.places[0]])], part.places, part.rows.rows.columns) for part in others]
+        known = [(samples[int(class_of[part.places[0]])], part.places, part.rows.columns) for part in others]
         known += [
             (samples[number], own, ()) for number, own in equal_numbers(class_of) if number not in self._unweighted
         ]
@@ -120,36 +119,29 @@ class DeviceSource:
 
     # ---- from rows
 
-    def _results(self, scope: Scope, rows: RowsByDevice, budget: ValueBudget) -> RowsByDevice:
+    def _results(self, scope: Scope, rows: Rows, budget: ValueBudget) -> Rows:
         if self._grouping is not None and not self._has_windows:
             return self._of_row_groups(scope, rows, self._grouping, budget)
-        groups = self._windows.in_parts(rows.rows.times, rows.ends)
-        batch = Batch(rows.rows, scope.layout, budget, rows.ends)
+        groups = self._windows.in_parts(rows.times, rows.device_ends)
+        batch = Batch(rows, scope.layout, budget)
         columns = aggregate_batch(batch, scope.layout, scope.aggregates, scope.rules, self._finder.context, groups)
-        return self._of_windows(columns, len(rows.ends))
+        return self._of_windows(columns, len(rows.device_ends))
 
-    def _of_row_groups(self, scope: Scope, rows: RowsByDevice, grouping: Grouping, budget: ValueBudget) -> RowsByDevice:
+    def _of_row_groups(self, scope: Scope, rows: Rows, grouping: Grouping, budget: ValueBudget) -> Rows:
         """Aggregate sessions and other groups whose borders depend on the rows."""
-        control, kind = None, None
-        if scope.control is not None and len(rows):
-            control = Batch(rows.rows, scope.layout, budget, rows.ends).column(scope.control)
-            kind = kind_of(scope.control, scope.kinds)
-            if (is_kept := kept_rows(grouping, control)) is not None:
-                rows, control = rows.where(is_kept), control.where(is_kept)
-        times = rows.rows.times
-        groups = row_groups(grouping, times, control, kind, rows.ends)
-        batch = Batch(rows.rows, scope.layout, budget, rows.ends)
+        rows, groups = groups_of_rows(scope, rows, grouping, self._finder.context, budget)
+        batch = Batch(rows, scope.layout, budget)
         columns = aggregate_batch(batch, scope.layout, scope.aggregates, scope.rules, self._finder.context, groups)
-        results = Rows(times[groups.starts], (*columns, Column(times[groups.lasts])))
-        return RowsByDevice(results, groups.starts.searchsorted(rows.ends))
+        ends = groups.starts.searchsorted(rows.device_ends)
+        return Rows(rows.times[groups.starts], (*columns, Column(rows.times[groups.lasts])), ends)
 
-    def _of_windows(self, results: Sequence[Column], device_count: int) -> RowsByDevice:
+    def _of_windows(self, results: Sequence[Column], device_count: int) -> Rows:
         """Build rows from result columns that have all windows of the first device, then of the second, and so on."""
         windows = self._windows
         starts = np.zeros(1, np.int64) if self._grouping is None else windows.starts
         lasts = np.tile(windows.lasts, device_count)
-        rows = Rows(lasts if self._shows_last else np.tile(starts, device_count), (*results, Column(lasts)))
-        return RowsByDevice(rows, windows.count * np.arange(1, device_count + 1))
+        ends = windows.count * np.arange(1, device_count + 1)
+        return Rows(lasts if self._shows_last else np.tile(starts, device_count), (*results, Column(lasts)), ends)
 
     # ---- from partial aggregates
 

@@ -181,7 +181,7 @@ def _arguments_of(
     part: ClassRows, accumulators: Accumulators, budget: ValueBudget
 ) -> list[tuple[int, tuple[Column, ...]]]:
     """Evaluate the arguments of each call for the rows of some devices. Returns them with the index of the call."""
-    batch = Batch(part.rows.rows, part.scope.layout, budget, part.rows.ends)
+    batch = Batch(part.rows, part.scope.layout, budget)
     return [(feed.call, accumulators.arguments(batch, feed)) for feed in part.scope.feeds] if len(part.rows) else []
 
 
@@ -189,7 +189,7 @@ def _add_by_time(
     part: ClassRows, arguments: Sequence[tuple[int, tuple[Column, ...]]], accumulators: Accumulators
 ) -> None:
     """Add the rows of some devices as if they were those of one series, whose timestamps may repeat."""
-    times = part.rows.rows.times
+    times = part.rows.times
     order = times.argsort(kind="stable")
     times = times[order]
     for call, columns in arguments:

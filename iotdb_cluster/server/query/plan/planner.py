@@ -1,9 +1,9 @@
 """Plans a SELECT: a chain of operators for each scope, and operators over all scopes."""
 
+import itertools
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
-from itertools import chain, takewhile
 
 from iotdb_cluster.server.query.aggregate.fill_at_time import filled_row
 from iotdb_cluster.server.query.aggregate.select_last import LastSeries, last_point_steps
@@ -13,8 +13,7 @@ from iotdb_cluster.server.query.functions.evaluation import needs_all_rows
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.sql_types import kind_of, stored_as
 from iotdb_cluster.server.query.node_parts import NodeParts
-from iotdb_cluster.server.query.operators.evaluate import Evaluated, filter_rows
-from iotdb_cluster.server.query.operators.fill import fill_gaps, fill_newest
+from iotdb_cluster.server.query.operators.fill import fill_newest
 from iotdb_cluster.server.query.operators.sort import NEWEST_FIRST, SortColumn, materialize
 from iotdb_cluster.server.query.operators.streams import (
     Computed,
@@ -33,11 +32,12 @@ from iotdb_cluster.server.query.plan.by_device import DeviceBatches
 from iotdb_cluster.server.query.plan.class_binder import ClassBinder
 from iotdb_cluster.server.query.plan.device_scopes import DeviceScopes, device_scopes
 from iotdb_cluster.server.query.plan.explain import explain
+from iotdb_cluster.server.query.plan.result_chain import ResultChain
 from iotdb_cluster.server.query.plan.row_order import RowOrder
 from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.server.query.plan.unmatched import unreadable_in_conditions
-from iotdb_cluster.server.query.predicates import all_of, time_range
-from iotdb_cluster.server.query.rows import DataTypes, Rows, empty_rows
+from iotdb_cluster.server.query.predicates import Predicate, all_of, time_range
+from iotdb_cluster.server.query.rows import Rows, empty_rows
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.query.scan.reverse_scan import ReverseScan
 from iotdb_cluster.server.query.scan.row_scan import newest_span
@@ -53,7 +53,6 @@ from iotdb_cluster.types.paths import nodes_of
 from iotdb_cluster.types.patterns import is_wildcard
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.spans import Span
 
 MayRead = Callable[[str], bool] | None
 Require = Callable[[Iterable[str]], None]
@@ -156,14 +155,14 @@ class QueryPlanner:
                 sample[pattern] = ()
             else:
                 sample[pattern] = SeriesRun(first.devices[:1], first.measurements[:1], first.group).series
-                sources.append(chain([first], runs))
+                sources.append(itertools.chain([first], runs))
         bound = _bind(binder, sample, may_read, require, self._context.spare_bytes)
 
         def permitted(batch: Sequence[SeriesRun]) -> Sequence[SeriesRun]:
             require(path for run in batch for path in run.paths)
             return batch
 
-        every = sources[0] if len(sources) == 1 else without_repeats(chain.from_iterable(sources))
+        every = sources[0] if len(sources) == 1 else without_repeats(itertools.chain.from_iterable(sources))
         return replace(bound, runs=map(permitted, in_batches(every))) if sources else bound
 
     async def explain(self, bound: BoundQuery, *, is_verbose: bool) -> Answer:
@@ -215,7 +214,7 @@ def _bind(binder: Binder, catalog: Catalog, may_read: MayRead, require: Require,
 
 def _fixed_part(pattern: str) -> str:
     """Return the path before the first wildcard of a pattern. All matches lie at or below it."""
-    return ".".join(takewhile(lambda node: not is_wildcard(node), nodes_of(pattern)))
+    return ".".join(itertools.takewhile(lambda node: not is_wildcard(node), nodes_of(pattern)))
 
 
 def _readable(catalog: Catalog, may_read: MayRead) -> Catalog:
@@ -250,7 +249,7 @@ class _Plan:
             if name.lower() not in _LAST_PLACES:
                 raise ExpressionRefused(f"SELECT LAST can be sorted by {', '.join(_LAST_PLACES)}, not by {name[:60]}")
             keys.append(SortColumn(_LAST_PLACES[name.lower()], key.descending))
-        return self._limited(self._sorted(stream, keys))
+        return self._limited(materialize(stream, self._context, keys, self._needed_rows) if keys else stream)
 
     def _last_point_steps(self) -> Iterable[Step]:
         bound, sources = self._bound, self._sources
@@ -276,22 +275,23 @@ class _Plan:
         shown = tuple([column.data_type for column in self._bound.distinct])
         types = shown + tuple([_type_of_key(scopes, place) for place in range(len(scopes[0].keys))])
         order = RowOrder.of(self._bound, len(shown))
+        chain = ResultChain(self._bound, order, types, self._context, self._needed_rows)
         devices = device_scopes(self._sources.finder, self._bound, order.scopes)
         if devices is not None and self._needs_only_edge(order):
-            stream: RowStream = Computed(types, [partial(self._rows_at_edge, devices, order, types)])
+            stream: RowStream = Computed(types, [partial(self._rows_at_edge, devices, chain)])
         else:
-            stream = self._ordered_rows(devices, order, types)
+            stream = self._ordered_rows(devices, chain)
         if len(types) > len(shown):
             stream = Mapped(stream, shown, lambda rows: rows.select(range(len(shown))))
         return stream if devices is None and self._limit_chooses_windows(order) else self._limited(stream)
 
-    def _ordered_rows(self, devices: DeviceScopes | None, order: RowOrder, types: DataTypes) -> RowStream:
+    def _ordered_rows(self, devices: DeviceScopes | None, chain: ResultChain) -> RowStream:
         if devices is None:
-            streams = self._scope_streams(order, types)
+            streams = self._scope_streams(chain)
         else:
-            needed_rows = None if order.across_scopes else self._needed_rows
-            streams = self._batches(devices, order, types).streams(partial(self._alone, order, types), needed_rows)
-        return self._sorted(Concat(types, streams), order.across_scopes)
+            needed_rows = None if chain.order.across_scopes else self._needed_rows
+            streams = self._batches(devices, chain).streams(partial(self._alone, chain), needed_rows)
+        return chain.sorted(Concat(chain.types, streams), chain.order.across_scopes)
 
     def _limit_chooses_windows(self, order: RowOrder) -> bool:
         """Tell whether LIMIT and OFFSET can select windows before any point is read.
@@ -309,8 +309,8 @@ class _Plan:
 
     # ---- batches of devices
 
-    def _batches(self, devices: DeviceScopes, order: RowOrder, types: DataTypes) -> DeviceBatches:
-        return DeviceBatches(self._sources.finder, self._bound, devices, self._aggregates, order, types)
+    def _batches(self, devices: DeviceScopes, chain: ResultChain) -> DeviceBatches:
+        return DeviceBatches(self._sources.finder, self._bound, devices, self._aggregates, chain)
 
     def _needs_only_edge(self, order: RowOrder) -> bool:
         """Tell whether LIMIT takes the newest or oldest rows of all devices, and these depend on no other rows."""
@@ -320,13 +320,13 @@ class _Plan:
             scope.aggregates or scope.needs_all_rows or needs_all_rows(scope.where) for scope in order.scopes
         )
 
-    async def _rows_at_edge(self, devices: DeviceScopes, order: RowOrder, types: DataTypes) -> Rows:
+    async def _rows_at_edge(self, devices: DeviceScopes, chain: ResultChain) -> Rows:
         """Compute the query for only the time range of the newest or oldest stored rows.
 
         The range is widened if it gives too few rows.
         """
         assert self._needed_rows, "there is a limit"
-        batches, is_newest = self._batches(devices, order, types), order.across_scopes[0].descending
+        batches, is_newest = self._batches(devices, chain), chain.order.across_scopes[0].descending
         count = self._needed_rows
         while count <= SCAN_MAX_LIMIT:
             edge = await batches.edge_time(RowLimit(count, is_newest=is_newest))
@@ -334,82 +334,43 @@ class _Plan:
                 break
             span = (edge, GREATEST_TIME) if is_newest else (LEAST_TIME, edge)
             narrow = _Plan(replace(self._bound, times=time_range(*span, self._bound.times)), self._sources)
-            rows = await all_rows(narrow._ordered_rows(devices, order, types))
+            rows = await all_rows(narrow._ordered_rows(devices, chain))
             if len(rows) >= self._needed_rows:
                 return rows
             count = _MORE_ROWS * max(count, len(devices.devices))
-        return await all_rows(self._ordered_rows(devices, order, types))
+        return await all_rows(self._ordered_rows(devices, chain))
 
     # ---- scopes
 
-    def _scope_streams(self, order: RowOrder, types: DataTypes) -> Iterator[RowStream]:
+    def _scope_streams(self, chain: ResultChain) -> Iterator[RowStream]:
         """Yield a stream of rows for each scope, such as a device.
 
         FILL is applied to each scope separately, so a scope never gets a value from another one.
         """
-        query, scopes = self._query, order.scopes
+        query, scopes = self._query, chain.order.scopes
         if not scopes[0].aggregates:
-            yield from map(partial(self._raw_rows, order, types), scopes)
+            yield from map(partial(self._alone, chain), scopes)
             return
-        offset, limit = (query.offset, query.limit) if self._limit_chooses_windows(order) else (0, None)
-        for scope, groups in self._aggregates.streams(scopes, offset, limit):
-            yield self._sorted_and_filled(scope, self._results(scope, groups, types), order)
+        offset, limit = (query.offset, query.limit) if self._limit_chooses_windows(chain.order) else (0, None)
+        yield from itertools.starmap(chain.result, self._aggregates.streams(scopes, offset, limit))
 
-    def _alone(self, order: RowOrder, types: DataTypes, scope: Scope) -> RowStream:
-        """Return all result rows of one device that must be computed alone, for example because it is too large."""
-        if not scope.aggregates:
-            return self._raw_rows(order, types, scope)
-        return self._sorted_and_filled(scope, self._results(scope, self._aggregates.of_scope(scope), types), order)
-
-    def _raw_rows(self, order: RowOrder, types: DataTypes, scope: Scope) -> RowStream:
-        """Return the rows of a scope that has no aggregates."""
-        if order.within_scope == [NEWEST_FIRST] and self._can_read_backwards(scope):
-            return self._filled_backwards(scope, self._backwards(scope, types))
-        limit = None if order.within_scope else self._needed_rows
-        return self._sorted_and_filled(scope, self._plain(scope, types, limit), order)
-
-    def _sorted_and_filled(self, scope: Scope, stream: RowStream, order: RowOrder) -> RowStream:
-        """Apply FILL to the rows of a scope while they are in order of time, and then ORDER BY."""
-        stream = self._filled(scope, stream)
-        # A sort over all scopes orders the rows of each one, too.
-        return stream if order.across_scopes else self._sorted(stream, order.within_scope)
-
-    def _sorted(self, stream: RowStream, keys: list[SortColumn]) -> RowStream:
-        return materialize(stream, self._context, keys, self._needed_rows) if keys else stream
-
-    def _filled(self, scope: Scope, stream: RowStream) -> RowStream:
-        if self._query.fill is None:
-            return stream
-        return fill_gaps(stream, self._query.fill, self._bound.filled_columns(scope), self._context)
-
-    def _results(self, scope: Scope, stream: RowStream, types: DataTypes) -> RowStream:
-        """Compute the outputs of a scope from the results of its aggregates, after applying HAVING."""
-        if scope.needs_all_rows:
-            stream = materialize(stream, self._context)
-        if scope.having is not None:
-            stream = filter_rows(stream, scope.result_layout, scope.having, self._context)
-        return self._outputs(scope, stream, types, is_sparse=self._bound.drops_empty_rows(scope))
-
-    def _plain(self, scope: Scope, types: DataTypes, limit: int | None, span: Span | None = None) -> RowStream:
-        """Return the outputs of a scope without aggregates, in order of time. `span` narrows their time range."""
-        fill_at, times = self._query.fill_at, self._bound.times
-        if fill_at is not None:
-            row = partial(filled_row, scope.series, fill_at, self._sources)
-            return self._outputs(scope, Computed(tuple([each.data_type for each in scope.series]), [row]), types)
-        if span is not None:
-            times = time_range(*span, times)
-        stream = filtered_rows(scope, times, self._sources, limit)
-        if scope.needs_all_rows:
-            stream = materialize(Limit(stream, 0, None if scope.scanned is None else limit), self._context)
-        stream = self._outputs(scope, stream, types, is_sparse=self._bound.drops_empty_rows(scope))
+    def _alone(self, chain: ResultChain, scope: Scope) -> RowStream:
+        """Return all result rows of one scope, such as a device that is too large for a batch."""
+        if scope.aggregates:
+            return chain.result(scope, self._aggregates.of_scope(scope))
+        if chain.order.within_scope == [NEWEST_FIRST] and self._can_read_backwards(scope):
+            return self._filled_backwards(chain, scope, self._backwards(chain, scope))
+        limit = None if chain.order.within_scope else self._needed_rows
+        stream = chain.result(scope, self._rows_of(scope, self._bound.times, limit))
         return stream if limit is None or not scope.labels else Limit(stream, 0, limit)
 
-    def _outputs(self, scope: Scope, stream: RowStream, types: DataTypes, *, is_sparse: bool = False) -> RowStream:
-        """Compute the output columns of a scope. With `is_sparse`, rows in which no output has a value are left out."""
-        if not is_sparse and scope.projection == list(range(len(stream.data_types))):
-            return stream
-        needed = range(len(scope.labels), len(scope.labels) + len(scope.outputs)) if is_sparse else None
-        return Evaluated(stream, scope.result_layout, scope.projection, types, self._context, needed)
+    def _rows_of(self, scope: Scope, times: Predicate | None, limit: int | None = None) -> RowStream:
+        """Return the rows that meet WHERE and `times` in a scope without aggregates, in order of time."""
+        if self._query.fill_at is not None:
+            row = partial(filled_row, scope.series, self._query.fill_at, self._sources)
+            return Computed(tuple([each.data_type for each in scope.series]), [row])
+        stream = filtered_rows(scope, times, self._sources, limit)
+        return Limit(stream, 0, limit) if scope.needs_all_rows and scope.scanned is not None else stream
 
     # ---- ORDER BY TIME DESC
 
@@ -426,23 +387,23 @@ class _Plan:
             return False
         return not scope.labels or (self._needed_rows is not None and scope.where is None)
 
-    def _filled_backwards(self, scope: Scope, stream: RowStream) -> RowStream:
+    def _filled_backwards(self, chain: ResultChain, scope: Scope, stream: RowStream) -> RowStream:
         """Apply FILL to rows that come newest first."""
         query = self._query
         if query.fill is None or query.fill.method is not FillMethod.PREVIOUS:
-            return self._filled(scope, stream)
+            return chain.filled(scope, stream)
         assert query.limit is not None, "only a query with a limit is read backwards"
         # A column without a series would make the search for its previous value read all rows.
         places = [place for place, output in enumerate(scope.outputs, len(scope.labels)) if output is not None]
         step = partial(fill_newest, stream, query.offset + query.limit, places, query.fill.within, self._context)
         return Computed(stream.data_types, [step], stream.close)
 
-    def _backwards(self, scope: Scope, types: DataTypes) -> RowStream:
+    def _backwards(self, chain: ResultChain, scope: Scope) -> RowStream:
         def between(first: int, last: int) -> RowStream:
-            return self._plain(scope, types, None, (first, last))
+            return chain.outputs(scope, self._rows_of(scope, time_range(first, last, self._bound.times)))
 
         newest = partial(newest_span, self._sources.finder, scope.series, all_of(self._bound.times, scope.pushed[0]))
-        scan = ReverseScan(types, between, newest, self._context, self._needed_rows, self._sources.stream_count)
+        scan = ReverseScan(chain.types, between, newest, self._context, self._needed_rows, self._sources.stream_count)
         return Limit(scan, 0, self._needed_rows)
 
 

@@ -18,12 +18,13 @@ from iotdb_cluster.server.query.functions.aggregates import AGGREGATES, STANDARD
 from iotdb_cluster.server.query.functions.evaluation import Layout, needs_all_rows
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.server.query.functions.scalars import SCALARS, SPARSE, STEPS
-from iotdb_cluster.server.query.functions.sql_types import ARITHMETIC, SqlType
+from iotdb_cluster.server.query.functions.sql_types import ARITHMETIC, SqlType, stored_as, stored_type
 from iotdb_cluster.server.query.functions.weighted import WEIGHTED, calls_by_series, formula_of
 from iotdb_cluster.server.query.operators.evaluate import InCommonType, Output
 from iotdb_cluster.server.query.plan.pushdown import push_down
 from iotdb_cluster.server.query.predicates import Predicate, tested_positions
 from iotdb_cluster.server.query.remote.condition_bytes import MAX_DEPTH
+from iotdb_cluster.server.query.rows import DataTypes
 from iotdb_cluster.server.query.scan.device_classes import DeviceClasses
 from iotdb_cluster.server.query.scan.scan_conditions import ScanCondition, scan_condition
 from iotdb_cluster.server.query.scan.series_runs import SeriesRun, runs_of
@@ -47,6 +48,7 @@ from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.paths import series_path, split_series
+from iotdb_cluster.types.schema import DataType
 
 Kinds = Mapping[Expression, SqlType]
 
@@ -194,6 +196,14 @@ class Scope:
             return self.layout
         carried = _carried_past(self.having, (*self.outputs, *self.keys)) if needs_all_rows(self.having) else ()
         return Layout([*self.aggregates, END_OF_GROUP], self.kinds, self.rules.nan_is_greatest, carried)
+
+    @cached_property
+    def result_types(self) -> DataTypes:
+        """Return the types of the columns from which the outputs are computed: the aggregates, or else the series."""
+        if self.aggregates:
+            return (*[stored_as(self.kinds[call]) for call in self.aggregates], DataType.INT64)
+        carried = [stored_type(call, self.kinds) for call in self.layout.carried]
+        return (*[series.data_type for series in self.series], *carried)
 
     @cached_property
     def projection(self) -> list[Output]:

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from itertools import accumulate, pairwise
 from typing import NamedTuple
 
 import numpy as np
@@ -9,7 +10,7 @@ import numpy as np
 from iotdb_cluster.server.query.operators.streams import Computed, Concat, RowStream, in_memory
 from iotdb_cluster.server.query.rows import Rows, empty_rows
 from iotdb_cluster.server.query.scan.routes import RouteFinder
-from iotdb_cluster.server.query.scan.whole_devices import Offers, read_whole_devices, rows_in
+from iotdb_cluster.server.query.scan.whole_devices import Offers, read_whole_devices, rows_between
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.spans import Span
@@ -62,10 +63,9 @@ class ReadAhead:
         scan = DeviceScan((), names, max(first, self._bounds[0]), min(last, self._bounds[1]), RowChoice.WITH_VALUES)
         whole = await read_whole_devices(self._finder, list(offered), [scan], np.zeros(len(offered), np.int64))
         for places, page in whole.pages:
-            for in_page, place in enumerate((number + places).tolist()):
-                rows = rows_in(page, np.array([in_page]), self._reads[place].columns)
-                # The scan also has the rows of measurements that only other devices need.
-                self._ready[place] = rows.where(rows.rows.has_value()).rows
+            bounds = pairwise(accumulate(page.counts.tolist(), initial=0))
+            for place, (begin, end) in zip((number + places).tolist(), bounds, strict=False):
+                self._ready[place] = rows_between(page, begin, end, self._reads[place].columns)
         self._offers.note(whole.device_count, whole.share)
         self._done = number + (whole.device_count or self._offers.skip())
         return empty_rows(())

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.server.query.rows import Rows, RowsByDevice, empty_column
+from iotdb_cluster.server.query.rows import Rows, empty_column
 from iotdb_cluster.server.query.scan.devices import scan_devices
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.storage.columns.blocks import ColumnKey
@@ -112,7 +112,7 @@ async def read_whole_devices(
     return WholeDevices(count, [(asked[asked < count], page) for asked, page in pages if asked[0] < count])
 
 
-def rows_in(page: DevicePage, devices: Positions, keys: Sequence[ColumnKey]) -> RowsByDevice:
+def rows_in(page: DevicePage, devices: Positions, keys: Sequence[ColumnKey]) -> Rows:
     """Return the rows of the devices at some positions of a page, with the columns named by `keys`."""
     counts = page.counts[devices].astype(np.int64)
     is_prefix = devices[-1] == len(devices) - 1
@@ -128,7 +128,7 @@ def rows_in(page: DevicePage, devices: Positions, keys: Sequence[ColumnKey]) -> 
             columns.append(empty_column(len(times), key[1]))
         else:
             columns.append(Column(column.values[chosen], None if column.valid is None else column.valid[chosen]))
-    return RowsByDevice(Rows(times, tuple(columns)), counts.cumsum())
+    return Rows(times, tuple(columns), counts.cumsum())
 
 
 def rows_between(page: DevicePage, begin: int, end: int, keys: Sequence[ColumnKey]) -> Rows:
