@@ -32,3 +32,7 @@ class CompactInts:
     def at(self, position: int) -> int:
         """Return the number at one position. This is faster than indexing with an array of one position."""
         return self.least + self.differences.item(position)
+
+
+LazyTimes = Times | CompactInts
+"""Timestamps that can only be indexed. Indexing computes no others than those that it returns."""

@@ -5,6 +5,7 @@ from itertools import pairwise
 
 import numpy as np
 
+from iotdb_cluster.storage.columns.compact_ints import LazyTimes
 from iotdb_cluster.storage.columns.frames import ranges
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import TIME, Times
@@ -148,7 +149,7 @@ class Grid:
         filled = ends > begins
         return (numbers, begins, ends) if filled.all() else (numbers[filled], begins[filled], ends[filled])
 
-    def runs_of_parts(self, times: Times, begins: Positions, ends: Positions) -> tuple[Positions, ...]:
+    def runs_of_parts(self, times: LazyTimes, begins: Positions, ends: Positions) -> tuple[Positions, ...]:
         """Divide several slices of `times` (parts), such as the rows of devices, into a run for each window.
 
         Returns four arrays: the part of each run, and the three arrays of `runs`. The parts follow each other. The

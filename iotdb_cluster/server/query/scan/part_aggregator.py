@@ -145,6 +145,8 @@ class PartAggregator:
 
     def _add_file(self, file: FileSource, parts: Positions, tables: Sequence[RunTable], grid: Grid) -> None:
         in_parts = [each for each in tables if self._is_stored(each) and _parts_have(each)]
+        if grid.windows is None and in_parts and all(each.key == ROW and not each.needs_times for each in tables):
+            parts = self._count_rows(file, parts, tables)
         if in_parts:
             is_answered = _add_part_statistics(file, parts, in_parts, grid)
             parts = self._unanswered(parts, is_answered, _without(tables, in_parts), grid)
@@ -153,6 +155,18 @@ class PartAggregator:
             is_answered = self._add_hours(file, parts, in_hours, grid)
             parts = self._unanswered(parts, is_answered, _without(tables, in_hours), grid)
         self._decode(parts, tables, grid)
+
+    def _count_rows(self, file: FileSource, parts: Positions, tables: Sequence[RunTable]) -> Positions:
+        """Count the rows of the parts in which nothing is deleted or replaced, and return the other parts.
+
+        Such a count needs only the positions of the first and the last wanted row, even if the time range cuts a part.
+        """
+        is_untouched = self._reader.is_untouched(file, parts)
+        exact = self._reader.with_exact_rows(parts[is_untouched], self._check)
+        counts = RunStatistics(np.arange(len(exact)), exact[:, END] - exact[:, BEGIN], _NOTHING, _NOTHING, {})
+        for table in tables if len(exact) else ():
+            table.add(exact[:, DEVICE], np.zeros(len(exact), np.int64), counts)
+        return parts[~is_untouched]
 
     def _unanswered(self, parts: Positions, is_answered: Mask, others: Sequence[RunTable], grid: Grid) -> Positions:
         """Return the parts (rows of one device in one row group) for which stored statistics did not give the result.
@@ -392,7 +406,7 @@ class _RowRuns:
         is_by_part = len(self._counts) == len(parts) and parts[:, WHOLE].all()
         if is_by_part and np.array_equal(self._counts, (parts[:, END] - parts[:, BEGIN])[self._part_of]):
             return parts[self._part_of, FIRST], parts[self._part_of, LAST]
-        times = self._all_times
+        times = self._chunk.source.lazy_times(self._chunk.number)
         if self._rows is None:
             return times[self._begins], times[self._ends - 1]
         return times[self._rows[self._begins]], times[self._rows[self._ends - 1]]
@@ -407,7 +421,8 @@ def _row_runs(chunk: Chunk, grid: Grid) -> _RowRuns | None:
     (filled,) = (ends > begins).nonzero()
     if not len(filled):
         return None
-    part_of, windows, begins, ends = grid.runs_of_parts(chunk.source.times(chunk.number), begins[filled], ends[filled])
+    times = chunk.source.lazy_times(chunk.number)
+    part_of, windows, begins, ends = grid.runs_of_parts(times, begins[filled], ends[filled])
     return _RowRuns(chunk, filled[part_of], windows, begins, ends) if len(begins) else None
 
 

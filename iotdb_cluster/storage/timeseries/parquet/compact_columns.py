@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.compact_ints import CompactInts
+from iotdb_cluster.storage.columns.compact_ints import CompactInts, LazyTimes
 from iotdb_cluster.storage.columns.frames import COLUMN_BYTES, Column, Mask, Rows
 from iotdb_cluster.storage.columns.values import Times, Values
 from iotdb_cluster.storage.timeseries.parquet.decimals import Scaling, unscale
@@ -67,6 +67,11 @@ class CompactColumn(Column):
     def _values_at(self, rows: Rows) -> Values:
         integers = self._integers[rows]
         return integers if self._decimals is None else self._decimals.values_of(integers)
+
+
+def lazy_times(times: Column) -> LazyTimes:
+    """Return the values of a column of timestamps without computing them."""
+    return times._integers if isinstance(times, CompactColumn) else times.values
 
 
 def compact_decimals(scaled: Column, plain: Column | None, scaling: Scaling, dtype: np.dtype[Any]) -> CompactColumn:

@@ -15,12 +15,14 @@ from typing import Literal, NamedTuple, Protocol
 import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
+from iotdb_cluster.storage.columns.compact_ints import CompactInts, LazyTimes
 from iotdb_cluster.storage.columns.frames import Column, Mask, ranges
 from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
 from iotdb_cluster.storage.columns.sparse import SparseColumns
 from iotdb_cluster.storage.columns.values import TIME, Times, Values, blank, native
 from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WidenedSeries
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock
+from iotdb_cluster.storage.timeseries.parquet.compact_columns import lazy_times
 from iotdb_cluster.storage.timeseries.parquet.format import FIXED_COLUMNS, Fill
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader
@@ -75,6 +77,9 @@ class Source(Protocol):
 
     def times(self, chunk: int, rows: Positions | slice = _ALL_ROWS) -> Times:
         """The times of some rows of a chunk. Choosing the rows here saves the conversion of the others."""
+
+    def lazy_times(self, chunk: int) -> LazyTimes:
+        """The times of all rows of a chunk, for a reader that searches them."""
 
     def columns(self, chunk: int, keys: Sequence[ColumnKey], *, keep: bool) -> list[Column | None]:
         """All rows of some columns of a chunk. None for a column that the source does not have.
@@ -155,7 +160,10 @@ class FileSource:
         ))  # fmt: skip
 
     def times(self, chunk: int, rows: Positions | slice = _ALL_ROWS) -> Times:
-        return self.reader.times(chunk).where(rows).values
+        return self.lazy_times(chunk)[rows]
+
+    def lazy_times(self, chunk: int) -> LazyTimes:
+        return lazy_times(self.reader.times(chunk))
 
     def columns(self, chunk: int, keys: Sequence[ColumnKey], *, keep: bool) -> list[Column | None]:
         here = [key for key in keys if self.reader.index.position_of(key) is not None]
@@ -289,6 +297,9 @@ class BlockSource:
     def times(self, chunk: int, rows: Positions | slice = _ALL_ROWS) -> Times:
         return self._times[rows]
 
+    def lazy_times(self, chunk: int) -> LazyTimes:
+        return self._times
+
     def columns(self, chunk: int, keys: Sequence[ColumnKey], *, keep: bool) -> list[Column | None]:
         found = [self.block.columns.get(key) for key in keys]
         if isinstance(self.block.columns, SparseColumns):
@@ -335,7 +346,7 @@ class Chunk:
             times = self.source.times(self.number, slice(begin, self.parts.item(0, END)))
             low, high = times.searchsorted(first), times.searchsorted(last, "right")
             return np.atleast_1d(begin + low), np.atleast_1d(begin + high)
-        times = self.source.times(self.number)
+        times = self.source.lazy_times(self.number)
         begins, ends = self.parts[:, BEGIN].copy(), self.parts[:, END].copy()
         # A range of times mostly cuts a chunk on one side at most.
         if (times[begins] < first).any():
@@ -395,17 +406,20 @@ def _common(own: tuple[str, ...], wanted: tuple[str, ...]) -> tuple[Positions, P
 
 
 def searched(
-    times: Times,
+    times: LazyTimes,
     begins: Positions,
     ends: Positions,
     wanted: int | Times,
     side: Literal["left", "right"],
 ) -> Positions:
     """Do `np.searchsorted` in many ranges of `times` at once. Each range has a begin, an end and a wanted time."""
-    if len(begins) <= FEW_RANGES and times.flags.aligned:
+    least, stored = (times.least, times.differences) if isinstance(times, CompactInts) else (0, times)
+    if len(begins) <= FEW_RANGES and stored.flags.aligned:
         search = bisect_left if side == "left" else bisect_right
-        each_wanted = wanted.tolist() if isinstance(wanted, np.ndarray) else repeat(wanted)
-        places = map(search, repeat(times.data), each_wanted, begins.tolist(), ends.tolist())
+        # Python's integers cannot overflow.
+        is_array = isinstance(wanted, np.ndarray)
+        each_wanted = [time - least for time in np.ravel(wanted).tolist()] if is_array else repeat(int(wanted) - least)
+        places = map(search, repeat(stored.data), each_wanted, begins.tolist(), ends.tolist())
         return np.fromiter(places, np.int64, len(begins))
     found, targets = begins.copy(), np.broadcast_to(wanted, begins.shape)
     is_before = np.less if side == "left" else np.less_equal

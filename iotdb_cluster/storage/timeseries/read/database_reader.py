@@ -525,9 +525,13 @@ class DatabaseReader:
         """Split a table of row ranges (`parts`) by the row group or memory block in which they lie."""
         return chunks_of(parts, self._sources)
 
+    def by_source(self, parts: Positions) -> Iterator[Chunk]:
+        """Split a table of row ranges (`parts`) by the file or memory block in which they lie."""
+        return chunks_of(parts, self._sources, 1)
+
     def files(self, parts: Positions) -> Iterator[tuple[FileSource, Positions]]:
         """Split a table of row ranges (`parts`) by the file in which they lie, and skip the ranges in memory."""
-        for chunk in chunks_of(parts, self._sources, 1):
+        for chunk in self.by_source(parts):
             if isinstance(chunk.source, FileSource):
                 yield chunk.source, chunk.parts
 

@@ -1,4 +1,4 @@
-"""Finds the last points of many series, working on one column of one row group or memory block at a time.
+"""Finds the last points of many series, working on one column of one file or memory block at a time.
 
 The terms *chunk* and *part* are explained in `chunks.py`.
 """
@@ -11,7 +11,7 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.frames import Column, Mask, ranges
+from iotdb_cluster.storage.columns.frames import Column, Mask, Rows, ranges
 from iotdb_cluster.storage.columns.runs import Positions, Runs, RunStatistics, equal_numbers
 from iotdb_cluster.storage.columns.series_table import ROW, SeriesTable
 from iotdb_cluster.storage.columns.values import TIME, Values, blank, text_bytes_of
@@ -67,14 +67,17 @@ class LastPoints:
 
 
 class _Wanted(NamedTuple):
-    """The series to search for in one column of a row group or memory block.
+    """The series to search for in some row ranges. A series occurs once for each range of its device.
 
     `series` has their positions in the `SeriesTable`, and `places` the position of each one's row range in
-    `Chunk.parts`.
+    `Chunk.parts`, in ascending order.
     """
 
     series: Positions
     places: Positions
+
+    def where(self, keep: Rows) -> _Wanted:
+        return _Wanted(self.series[keep], self.places[keep])
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,13 +151,13 @@ class LastPointSearch:
         series = self.points.series
         counts = np.bincount(series.device_of[wanted], minlength=len(series.devices))
         starts = counts.cumsum() - counts
-        chunks = reader.chunks(choose_parts(*batch, places=np.flatnonzero(counts[in_table])))
-        # With the newest chunks first, most of the older ones cannot have a later point.
-        for chunk in sorted(chunks, key=lambda chunk: int(chunk.parts[:, LAST].max()), reverse=True):
+        parts = choose_parts(*batch, places=np.flatnonzero(counts[in_table]))
+        # With the newest rows first, most of the older ones cannot have a later point.
+        for of_source in sorted(reader.by_source(parts), key=_last_time, reverse=True):
             self.check()
-            devices = in_table[chunk.parts[:, DEVICE]]
+            devices = in_table[of_source.parts[:, DEVICE]]
             own = wanted[ranges(starts[devices], counts[devices])]
-            self._search_chunk(reader, chunk, own, np.arange(len(devices)).repeat(counts[devices]))
+            self._search_source(reader, of_source, _Wanted(own, np.arange(len(devices)).repeat(counts[devices])))
 
     def _check_types(self, reader: DatabaseReader, wanted: Positions) -> None:
         series = self.points.series
@@ -162,39 +165,77 @@ class LastPointSearch:
             devices = map(series.devices.__getitem__, series.device_of[wanted[own]])
             reader.widened.check_current(series.keys[number], devices)
 
-    def _search_chunk(self, reader: DatabaseReader, chunk: Chunk, wanted: Positions, part_of: Positions) -> None:
-        """Search one row group or memory block for later points of the `wanted` series than those found so far.
+    def _search_source(self, reader: DatabaseReader, of_source: Chunk, wanted: _Wanted) -> None:
+        """Search one file or memory block for later points of the `wanted` series than those found so far.
 
-        `part_of` has, for each wanted series, the position of its device's row range in `chunk.parts`.
+        The index and the statistics answer for all row groups at once. Only the remaining series are decoded.
         """
-        points, source, parts = self.points, chunk.source, chunk.parts
-        may_be_later = ~points.is_found[wanted] | (points.times[wanted] < parts[part_of, LAST])
-        wanted, part_of = wanted[may_be_later], part_of[may_be_later]
-        is_whole = parts[:, WHOLE] == 1
-        file = source if isinstance(source, FileSource) else None
-        has_statistics = np.zeros(len(parts), np.bool_)
-        last_row_counts = is_whole
-        if file is not None:
-            has_statistics |= file.has_statistics(parts[:, END] - parts[:, BEGIN])
-            last_row_counts = is_whole if is_whole.all() else _last_row_counts(reader, file, parts)
-        all_rows_count = self.row_rule is not None and self.row_rule.are_all
+        source, parts = of_source.source, of_source.parts
+        wanted = self._improvable(parts, wanted)
+        last_row_counts = parts[:, WHOLE] == 1
+        if isinstance(source, FileSource) and not last_row_counts.all():
+            last_row_counts = _last_row_counts(reader, source, parts)
+        keys, key_of = self.points.series.keys, self.points.series.key_of[wanted.series]
+        may_be_known = key_of == (keys.index(ROW) if ROW in keys else -1)
+        if isinstance(source, FileSource):
+            may_be_known |= source.has_statistics(parts[:, END] - parts[:, BEGIN])[wanted.places]
+        (candidates,) = may_be_known.nonzero()
+        is_open = np.ones(len(key_of), np.bool_)
+        for number, positions in equal_numbers(key_of[candidates]):
+            own = candidates[positions]
+            is_open[own] = ~self._take_known(of_source, keys[number], wanted.where(own), last_row_counts)
+        if not is_open.any():
+            return
+        wanted = wanted.where(is_open)
+        chunks = list(reader.chunks(parts))
+        begins = np.cumsum([0, *[len(chunk.parts) for chunk in chunks]]).tolist()
+        borders = wanted.places.searchsorted(begins).tolist()
+        for number in sorted(range(len(chunks)), key=lambda at: _last_time(chunks[at]), reverse=True):
+            if borders[number] < borders[number + 1]:
+                self.check()
+                series, places = wanted.where(slice(borders[number], borders[number + 1]))
+                own_rows_count = last_row_counts[begins[number] : begins[number + 1]]
+                self._search_chunk(reader, chunks[number], _Wanted(series, places - begins[number]), own_rows_count)
+
+    def _improvable(self, parts: Positions, wanted: _Wanted) -> _Wanted:
+        """Return those `wanted` series whose row range may have a later point than the one found so far."""
+        series, places = wanted
+        return wanted.where(~self.points.is_found[series] | (self.points.times[series] < parts[places, LAST]))
+
+    def _take_known(self, of_source: Chunk, key: ColumnKey, wanted: _Wanted, last_row_counts: Mask) -> Mask:
+        """Record the last points of one column that need no decoding, and return a mask of these `wanted` series.
+
+        Unless the key is `ROW`, their row ranges must have statistics.
+        """
+        source, parts = of_source.source, of_source.parts[wanted.places]
+        if key == ROW:
+            is_known: Mask = last_row_counts[wanted.places] & (self.row_rule is not None and self.row_rule.are_all)
+            times = parts[is_known, LAST]
+            self._keep_later(wanted.series[is_known], times, np.ones(len(times), np.bool_), key[1])
+            return is_known
+        if not isinstance(source, FileSource) or key[1] is DataType.TEXT:
+            return np.zeros(len(parts), np.bool_)
+        is_known = parts[:, WHOLE] == 1
+        if not is_known.all() and source.is_filled(parts, key):
+            is_known = last_row_counts[wanted.places]
+        if is_known.any():
+            self._keep_runs(wanted.series[is_known], source.statistics(parts[is_known], key, _LAST_VALUE), key[1])
+        return is_known
+
+    def _search_chunk(self, reader: DatabaseReader, chunk: Chunk, wanted: _Wanted, last_row_counts: Mask) -> None:
+        """Decode one row group or memory block, as far as it may have later points of the `wanted` series."""
+        source, parts = chunk.source, chunk.parts
+        wanted = self._improvable(parts, wanted)
         to_decode: dict[ColumnKey, _Wanted] = {}
         of_last_rows: dict[ColumnKey, _Wanted] = {}
-        for number, own in equal_numbers(points.series.key_of[wanted]):
-            key, series, places = points.series.keys[number], wanted[own], part_of[own]
-            if key == ROW and all_rows_count and last_row_counts[places].all():
-                self._keep_later(series, parts[places, LAST], np.ones(len(series), np.bool_), key[1])
-            elif key == ROW or file is None:
-                to_decode[key] = _Wanted(series, places)
-            else:
-                is_in_last_row = last_row_counts[places].all() and file.is_filled(parts[places], key)
-                last_point_counts = is_in_last_row or is_whole[places].all()
-                if last_point_counts and key[1] is not DataType.TEXT and has_statistics[places].all():
-                    self._keep_runs(series, file.statistics(parts[places], key, _LAST_VALUE), key[1])
-                elif is_in_last_row:
-                    of_last_rows[key] = _Wanted(series, places)
-                elif not file.is_empty(parts[places], key):
-                    to_decode[key] = _Wanted(series, places)
+        for number, positions in equal_numbers(self.points.series.key_of[wanted.series]):
+            key, own = self.points.series.keys[number], wanted.where(positions)
+            if key == ROW or not isinstance(source, FileSource):
+                to_decode[key] = own
+            elif last_row_counts[own.places].all() and source.is_filled(parts[own.places], key):
+                of_last_rows[key] = own
+            elif not source.is_empty(parts[own.places], key):
+                to_decode[key] = own
         if to_decode:
             self._decode(reader, chunk, to_decode)
         if of_last_rows:
@@ -240,12 +281,19 @@ class LastPointSearch:
             self._keep_later(wanted[found.runs], found.last, found.partials["last"], data_type)
 
     def _keep_later(self, wanted: Positions, times: Positions, values: Values, data_type: DataType) -> None:
+        """Record the points that are later than those found so far. A series may have several among them."""
         points = self.points
         is_later = ~points.is_found[wanted] | (points.times[wanted] < times)
-        later = wanted[is_later]
+        later, later_times = wanted[is_later], times[is_later]
         points.is_found[later] = True
-        points.times[later] = times[is_later]
-        points.put_values(later, values[is_later], data_type)
+        points.times[later] = later_times
+        np.maximum.at(points.times, later, later_times)
+        is_latest = is_later & (points.times[wanted] == times)
+        points.put_values(wanted[is_latest], values[is_latest], data_type)
+
+
+def _last_time(chunk: Chunk) -> int:
+    return int(chunk.parts[:, LAST].max())
 
 
 def _last_row_counts(reader: DatabaseReader, file: FileSource, parts: Positions) -> Mask:
