@@ -107,9 +107,9 @@ class Cluster(System):
         """The authority of the nodes' certificates. The cluster must run with TLS."""
         return str(self.local.settings["tls_ca"])
 
-    def connect(self, database: str) -> psycopg.Connection:
-        """Connect to the PostgreSQL port of the first node. The cluster must run with gateways."""
-        node = self.local.nodes[0]
+    def connect(self, database: str, node: LocalNode | None = None) -> psycopg.Connection:
+        """Connect to the PostgreSQL port of a node, by default the first. The cluster must run with gateways."""
+        node = node or self.local.nodes[0]
         login = {"user": "root", "password": "root", "dbname": database, "options": "-c TimeZone=UTC"}
         return psycopg.connect(host=node.ip, port=node.pg_port, autocommit=True, **login)
 

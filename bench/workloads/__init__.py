@@ -89,6 +89,8 @@ WORKLOADS = {
     "remote": Workload(long_series.remote, (2,), release_nodes=2),
     "top": Workload(long_series.top),
     "standard": Workload(standard.standard),
+    "statements": Workload(standard.small_statements),
+    "statements_2": Workload(standard.small_statements, (2,), release_nodes=2),
     "everyday": Workload(everyday.everyday, beside=("release", "questdb")),
     "cliffs": Workload(cliffs.cliffs),
     "cliffs_3": Workload(cliffs.cliffs, (3,), release_nodes=3),

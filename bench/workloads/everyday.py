@@ -103,6 +103,13 @@ QUESTIONS = (
 )
 
 
+class _Cost(NamedTuple):
+    clock_ms: float
+    """Until the client has the whole answer, before it converts the values."""
+    cpu_ms: float
+    """Of the nodes and their child processes. It is 0 for another system."""
+
+
 class Machines:
     """A table with five tags and ten random walks of two decimals, in the order of time."""
 
@@ -148,10 +155,18 @@ class Machines:
         }
 
 
-def everyday(run: Run) -> None:
-    """Fifteen everyday questions in standard SQL on 1,000 devices, by the clock."""
+def machines_for(run: Run) -> Machines:
     # With these numbers of devices, no LIMIT falls among the rows of one time. So each question has one right answer.
-    machines = Machines(max(count for count in (8, 40, 200, 1_000) if count <= run.scaled(1_000, least=8)))
+    return Machines(max(count for count in (8, 40, 200, 1_000) if count <= run.scaled(1_000, least=8)))
+
+
+def everyday(run: Run) -> None:
+    """Fifteen everyday questions in standard SQL on 1,000 devices, by the clock and in CPU time.
+
+    The table has five tags, ten fields and 2.3 million rows from 13 hours, which arrive as line protocol. Each run of a
+    question has other times, devices, thresholds and fields. The systems alternate, and each figure is a median.
+    """
+    machines = machines_for(run)
     with ExitStack() as opened:
         connections = {system: opened.enter_context(_loaded(system, machines)) for system in run.systems}
         ask_questions(run, machines, connections)
@@ -166,13 +181,15 @@ def ask_questions(run: Run, machines: Machines, connections: Mapping[System, psy
             count = run.scaled(ROUNDS)
             rounds = [_round(question, machines, reference, connections) for _ in range(WARM_ROUNDS + count)]
             for system in connections:
-                medians_ms[system].append(statistics.median(each[system] for each in rounds[WARM_ROUNDS:]))
+                medians_ms[system].append(statistics.median(each[system].clock_ms for each in rounds[WARM_ROUNDS:]))
                 run.add(f"{question.name}, ms", system, medians_ms[system][-1])
             for cluster in run.clusters:
+                cpu_ms = statistics.median(each[cluster].cpu_ms for each in rounds[WARM_ROUNDS:])
+                run.add(f"{question.name}, CPU ms", cluster, cpu_ms)
                 connections[cluster].execute("SET pushdown = off")
-                without_ms = _round(question, machines, reference, {cluster: connections[cluster]})[cluster]
+                without = _round(question, machines, reference, {cluster: connections[cluster]})[cluster]
                 connections[cluster].execute("SET pushdown = on")
-                shares[cluster].append(medians_ms[cluster][-1] / without_ms)
+                shares[cluster].append(medians_ms[cluster][-1] / without.clock_ms)
     if not run.only:
         _add_ratios(run, medians_ms, shares)
 
@@ -193,19 +210,24 @@ def _round(
     machines: Machines,
     reference: duckdb.DuckDBPyConnection,
     connections: Mapping[System, psycopg.Connection],
-) -> dict[System, float]:
-    """The milliseconds until each system's client has the whole answer, before it converts the values."""
+) -> dict[System, _Cost]:
     constants = machines.constants(question)
     expected = reference.execute(question.sql.format(**constants)).fetchall()
-    times_ms = {}
+    costs = {}
     for system, connection in connections.items():
         form = question.questdb if question.questdb and isinstance(system, QuestDb) else question.sql
         sql = form.format(**constants)
+        cpu_before_s = _cpu_s(system)
         began_s = time.perf_counter()
         cursor = connection.execute(sql, prepare=False)
-        times_ms[system] = 1000 * (time.perf_counter() - began_s)
+        clock_ms = 1000 * (time.perf_counter() - began_s)
+        costs[system] = _Cost(clock_ms, 1000 * (_cpu_s(system) - cpu_before_s))
         check_rows(cursor.fetchall(), expected, f"{system.name}: {sql}")
-    return times_ms
+    return costs
+
+
+def _cpu_s(system: System) -> float:
+    return system.cpu_s() + system.gateway_cpu_s() if isinstance(system, Cluster) else 0
 
 
 def _loaded(system: System, machines: Machines) -> psycopg.Connection:

@@ -1,18 +1,22 @@
-"""Standard SQL on the PostgreSQL port: what the pushdown saves, and what a scan of many devices costs."""
+"""Standard SQL on the PostgreSQL port: what the pushdown saves, and what large scans and small statements cost."""
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+import statistics
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 
+import duckdb
 import numpy as np
 import psycopg
 import pyarrow as pa
+import pyarrow.compute as pc
 from numpy.typing import ArrayLike, NDArray
 
-from bench.answers import check
+from bench.answers import check, check_rows
 from bench.run import Run
 from bench.systems.cluster import Cluster, EarlierRelease
 from bench.systems.system import process_cpu_s
+from bench.workloads.everyday import QUESTIONS, TAGS, Machines, Question, machines_for
 from bench.writers import BEGIN_MS, FIELDS, FLEET, NAMES
 from tests.client.internal import internal
 
@@ -36,6 +40,21 @@ HOURLY_MEANS = (
 NEWEST_ROWS = "SELECT DISTINCT ON (id) * FROM pump ORDER BY id, time DESC"
 ONE_HOUR = f"SELECT time, {_COLUMNS} FROM pump WHERE id = 'd0000' AND {_HOUR} ORDER BY time"
 
+_PANELS = (
+    "one field of one device, an hour by minute",
+    "five fields of eight devices, an hour by minute",
+    "`count(*)` of 12 hours",
+    "newest row of each device",
+    "newest 1,000 rows",
+    "newest 100 rows for one value of a tag",
+)
+SMALL_STATEMENTS = (
+    Question("a constant", "SELECT {usual}"),
+    *[each._replace(sql=each.sql.replace("{field}", "f0")) for each in QUESTIONS if each.name in _PANELS],
+)
+"""As in the panels of a dashboard, the constants change with each statement, but the columns do not."""
+STATEMENTS_OF_A_ROUND = 10
+
 
 def standard(run: Run) -> None:
     """Standard SQL with and without pushdown, in CPU time of the node and its SQL process together."""
@@ -58,6 +77,59 @@ def standard(run: Run) -> None:
                 _pushdown(run, cluster, measure, connection, day)
                 _history(run, cluster, measure, day, random)
         cluster.stop()
+
+
+def small_statements(run: Run) -> None:
+    """The fixed cost of a statement in standard SQL, in CPU time of all nodes and the SQL process.
+
+    The table is that of `everyday`, in files. With several nodes, the database has one replica, and the client asks
+    another node. The clusters alternate, each figure is the median of some rounds, and DuckDB checks each answer.
+    """
+    machines = machines_for(run)
+    with ExitStack() as opened:
+        connections = {cluster: opened.enter_context(_with_machines(cluster, machines)) for cluster in run.clusters}
+        for cluster in connections:
+            cluster.wait_until_idle()
+        reference = opened.enter_context(closing(duckdb.connect(config={"threads": 1})))
+        reference.from_arrow(machines.rows).create("machine")
+        for question in [each for each in SMALL_STATEMENTS if run.only in each.name]:
+            _, *rounds = [_round(question, machines, reference, connections) for _ in range(1 + ROUNDS)]
+            for cluster in connections:
+                run.add(f"{question.name}, CPU ms", cluster, statistics.median(each[cluster] for each in rounds))
+
+
+def _with_machines(cluster: Cluster, machines: Machines) -> psycopg.Connection:
+    """Load the rows into a new cluster, and connect to the node that is to answer."""
+    cluster.restart(empty=True, with_gateways=True, replica_num=1)
+    cluster.session.execute("CREATE DATABASE root.bench WITH DATA_REGION_GROUP_NUM=1")
+    holder = cluster.leader_of("bench")
+    keys = sorted(["id", *TAGS])
+    internal(cluster.session).tag_keys("root.bench.machine", keys)
+    rows = machines.rows.drop_columns(keys).set_column(0, "time", machines.rows["time"].cast(pa.int64()))
+    devices = pc.binary_join_element_wise("root.bench.machine", *machines.rows.select(keys).columns, ".")
+    for batch in rows.append_column("device", devices).to_batches(200_000):
+        cluster.session.insert_table(pa.table(batch))
+    cluster.session.execute("FLUSH")
+    return cluster.connect("bench", next((node for node in cluster.local.nodes if node is not holder), holder))
+
+
+def _round(
+    question: Question,
+    machines: Machines,
+    reference: duckdb.DuckDBPyConnection,
+    connections: Mapping[Cluster, psycopg.Connection],
+) -> dict[Cluster, float]:
+    """Run some statements in each cluster, and return the mean CPU time of one in milliseconds."""
+    statements = [question.sql.format(**machines.constants(question)) for _ in range(STATEMENTS_OF_A_ROUND)]
+    expected = [reference.execute(sql).fetchall() for sql in statements]
+    costs_ms = {}
+    for cluster, connection in connections.items():
+        before_s = cluster.cpu_s() + cluster.gateway_cpu_s()
+        cursors = [connection.execute(sql, prepare=False) for sql in statements]
+        costs_ms[cluster] = 1000 * (cluster.cpu_s() + cluster.gateway_cpu_s() - before_s) / len(statements)
+        for sql, cursor, rows in zip(statements, cursors, expected, strict=True):
+            check_rows(cursor.fetchall(), rows, f"{cluster.name}: {sql}")
+    return costs_ms
 
 
 def _pushdown(run: Run, cluster: Cluster, measure: Measure, connection: psycopg.Connection, day: Values) -> None:

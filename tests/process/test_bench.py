@@ -156,6 +156,7 @@ def test_a_workload_without_a_table_is_refused_before_it_runs(small_page, capsys
     [
         "databases",
         "standard",
+        "statements",
         "everyday",
         "small",
         "reads",
