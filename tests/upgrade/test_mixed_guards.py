@@ -29,6 +29,7 @@ with Session([address]) as session, Session([address], elapsed_times=True) as re
     for name, send in {{
         "ordinary row": lambda: session.insert_row(device, {SECONDS}_000, ["v"], [1.5]),
         "elapsed time": lambda: recorder.insert_row(database + ".rig", {SECONDS}, ["v"], [1.5]),
+        "scan": lambda: list(session.scan([device])),
         "row in seconds": lambda: session.insert_row(device, {SECONDS}, ["v"], [1.5]),
         "rows in seconds": lambda: session.insert_rows([(device, {SECONDS} + at, ["v"], [1.5]) for at in (1, 2)]),
         "row in nanoseconds": lambda: session.insert_row(device, {SECONDS} * 10**9, ["v"], [1.5]),
@@ -72,7 +73,7 @@ def test_a_program_meets_the_guards_at_either_node(mixed, client, node):
     database = f"root.{client}_at_{node}"
     program = releases[client].python("-c", PROGRAM, machines[node].address, database, stdout=subprocess.PIPE)
     outcomes = json.loads(program.communicate(timeout=120)[0])
-    assert ["done", "done"] == [outcomes.pop("ordinary row"), outcomes.pop("elapsed time")]
+    assert ["done"] * 3 == [outcomes.pop(name) for name in ("ordinary row", "elapsed time", "scan")]
     assert dict.fromkeys(outcomes, "iotdb_cluster") == outcomes
     assert [SECONDS * 1000] == times_of(machines[node], f"{database}.d")
 

@@ -5,12 +5,14 @@ A new Thrift method, route, command or method of `Session` fails the last test, 
 """
 
 import re
+import struct
 import time
 from contextlib import ExitStack
 from datetime import UTC, datetime
 from inspect import getmembers, isfunction
 from itertools import count
 from typing import NamedTuple
+from unittest.mock import patch
 
 import pytest
 
@@ -25,8 +27,9 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.protocol.wire import structs_v3
 from iotdb_cluster.protocol.wire.idl import MIRRORED
 from iotdb_cluster.types.client_kinds import ClientKind
+from iotdb_cluster.types.schema import DataType
 from tests.apps.gateway.rig import gateway
-from tests.apps.gateway.ways_in import CURRENT, V2020, VALUE, Refused, WaysIn
+from tests.apps.gateway.ways_in import CURRENT, V2020, VALUE, Refused, WaysIn, of_2020
 from tests.nodes import rig
 
 HOUR, DAY = 3_600_000, 86_400_000
@@ -387,6 +390,33 @@ def test_no_way_in_writes_a_time_in_a_wrong_unit(ways_of_any_unit):
             way.send(device, seconds * int(factor.replace(",", "")))
         assert "looks like seconds" in refusal_of(way, device, 631_152_000), way
         assert [seconds * per_second] == times_of(ways, device), way
+
+
+@pytest.mark.parametrize("method", ["insertBatch", "insertRowInBatch", "insertRowInBatch, sparse"])
+def test_a_generated_client_loses_no_value_to_an_equal_time(ways, plant, method):
+    def send(session_id, *values):
+        device, count = f"{plant.path}.e", len(values)
+        if method == "insertBatch":
+            columns = struct.pack(f">{count}d", *values), struct.pack(">q", NOW) * count, [DataType.DOUBLE]
+            return ways.generated.insertBatch(rig.RPC.TSBatchInsertionReq(session_id, device, ["v"], *columns, count))
+        others = range(200 if "sparse" in method else 1)
+        names = [["v"]] * count + [[f"w{number}"] for number in others]
+        texts = [[str(value)] for value in (*values, *others)]
+        request = rig.RPC.TSInsertInBatchReq(session_id, [device] * len(names), names, texts, [NOW] * len(names))
+        return ways.generated.insertRowInBatch(request)
+
+    def stored():
+        return [row[1] for row in ways.session.query(f"SELECT v FROM {plant.path}.e")]
+
+    with pytest.raises(Refused, match=rf"{plant.path}.e.v at {NOW} would be overwritten.*the key keep_last"):
+        of_2020(send(ways.id, 1.5, 2.5))
+    assert [] == stored()
+    of_2020(send(ways.id, 1.5, 1.5))
+    assert [1.5] == stored()
+    login = rig.RPC.TSOpenSessionReq(0, "root", "root", {"sql": "current", "keep_last": ""})
+    with rig.stock("ClientExtension", ways.address) as client, patch.object(ways, "generated", client):
+        of_2020(send(client.openSession(login).sessionId, 1.5, 2.5))
+    assert [2.5] == stored()
 
 
 def test_a_recording_that_counts_from_zero_never_stops(ways_of_any_unit):
