@@ -9,9 +9,11 @@ import pyarrow.parquet as pq
 import pytest
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
+from iotdb_cluster.cli.local.running_clusters import note_cluster
 from iotdb_cluster.client.session import Session
 from tests.apps.standard_sql.engine.postgres import postgres_answer, real_postgres
 from tests.apps.standard_sql.engine.rig import plain
+from tests.nodes.rig import free_ports
 from tests.process.clusters import address, has_settled
 from tests.process.conftest import wait_for
 from tests.process.moving import leader_of
@@ -151,6 +153,7 @@ def started(tmp_path):
         cluster = LocalCluster.open(tmp_path / f"of {node_count}", node_count=node_count, with_gateways=True)
         clusters.append(cluster)
         cluster.start_on_free_ports()
+        note_cluster(cluster.directory)
         return cluster
 
     yield start
@@ -180,12 +183,13 @@ def test_twenty_queries_through_a_killed_leader_changes_of_nodes_and_a_restore(s
     cluster.start_node(leader)
 
     wait_for(lambda: has_settled(cluster, 3), "the former leader is back")
-    added = cluster.add_node()
+    added = cluster.add_node(pg_port=free_ports(1)[0])
     wait_for(lambda: has_settled(cluster, 4), "the node has joined")
     check(added, expected)
 
     done = run_command("remove", address(first), "--meta", address(added))
     assert 0 == done.returncode, done.stdout + done.stderr
+    assert 0 == first.process.wait(120)
     cluster.forget(first)
     check(added, expected)
 

@@ -57,3 +57,5 @@ def test_the_port_follows_client_tls(tmp_path):
             port.connect(sslmode="verify-full", sslrootcert=files["sslrootcert"])
         with gateway([node.client_address], pg_address=("127.0.0.1", port.number)) as http:
             assert [[1]] == http.post("/api/standard_sql", {"sql": "SELECT 1"}).json["columns"]
+        with Session([node.client_address], dialect="standard") as session:
+            assert [(1,)] == list(session.query("SELECT 1"))
