@@ -56,6 +56,8 @@ class _Sent(NamedTuple):
 class Outcome:
     """The result of writing some lines: how many points were stored, and which lines were refused and why."""
 
+    database: str = ""
+    """The path of the database that has got the lines. Only `LineWriter.write` sets it."""
     line_count: int = 0
     points: int = 0
     refused: dict[int, str] = field(default_factory=dict)
@@ -144,7 +146,7 @@ class LineWriter:
         attempt prevents that with `times_ns`, which has one for each row of a body that is a single batch.
         """
         path = self.paths.database_path(session, database, policy)
-        outcome = Outcome()
+        outcome = Outcome(path)
         row_errors: list[RequestError] = []
         row_count = 0
         now_ns = time.time_ns()
