@@ -177,15 +177,16 @@ def test_local_windows_follow_both_clock_changes_also_after_late_points_and_dele
     offsets = {1_000 * LISTED_S.start: -8, spring: -7, autumn: -8}
     zone = RecordedZone(ZONE, tuple(ClockChange(time // 1_000, hours * 3_600, 0) for time, hours in offsets.items()))
     install("2026b", zone)
-    queries = {"shifts": (8, 8, 6), "hours": (1, 1, 0), "nights": (8, 24, 22), "sliding": (2, 1, 0)}
+    queries = {"shifts": (8, 8, 6), "hours": (1, 1, 0), "nights": (8, 24, 22), "sliding": (2, 0.5, 0)}
     scene.write("d", range(midnight, midnight + 60 * HOUR_MS, HOUR_MS // 2))
     for name, (length, step, hour) in queries.items():
-        scene.run_in_zone(local_query(name, f"{length}h, {step}h", midnight + hour * HOUR_MS))
+        scene.run_in_zone(local_query(name, f"{length}h, {round(60 * step)}m", midnight + hour * HOUR_MS))
 
     def check():
         scene.come_to_rest()
         for name, (length, step, hour) in queries.items():
-            windows = local_windows(midnight + hour * HOUR_MS, scene.now, length * HOUR_MS, step * HOUR_MS, zone)
+            boundary = midnight + hour * HOUR_MS
+            windows = local_windows(boundary, scene.now, length * HOUR_MS, round(step * HOUR_MS), zone)
             points = scene.written["d"].items()
             sums = {start: sum(value for time, value in points if start <= time < end) for start, end in windows}
             assert {start: total for start, total in sums.items() if total} == scene.points(f"root.{name}.d"), name
