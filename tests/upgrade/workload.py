@@ -462,6 +462,15 @@ def renames_of_format_14(session, turn, address):
     )
 
 
+def queries_of_format_14(session, turn):
+    """A continuous query whose windows follow the local clock. No window is due before 2100."""
+    if turn == 1:
+        session.execute(
+            f"CREATE CQ shifts RESAMPLE BOUNDARY {YEAR_2100} BEGIN SELECT count(n) "
+            "INTO root.db6.shifts(n) FROM root.hours.d GROUP BY LOCAL TIME(8h) END"
+        )
+
+
 def relations_of_format_14(session, turn):
     """A table that each round replaces, one of every type, a view, and a table that is dropped."""
     import pyarrow as pa
@@ -557,6 +566,7 @@ if __name__ == "__main__":
             if number >= 14:
                 deletes_of_format_14(session, turn)
                 files_of_format_14(session, turn)
+                queries_of_format_14(session, turn)
                 relations_of_format_14(session, turn)
     if number >= 13:
         passwords_of_format_13(connect, address)
