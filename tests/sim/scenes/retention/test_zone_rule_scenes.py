@@ -193,6 +193,7 @@ def test_local_windows_follow_both_clock_changes_also_after_late_points_and_dele
 
     check()
     assert [14, 18] == [total for total in scene.points("root.shifts.d").values() if total != 16][:2]
+    assert scene.queries.named("nights").look_back >= 9 * HOUR_MS
     # These lie in the last minute of windows that the change has made longer.
     for time in (autumn + HOUR_MS - 1, autumn + 5 * HOUR_MS - 1, spring):
         scene.write("d", [time], 100)
