@@ -46,11 +46,11 @@ class RenameRecord:
             return
         if not self._id:
             # If this wait fails, there is no unfinished rename to care about.
-            self._wait_for_followers(tuple(pairs[:_PAIRS_AT_ONCE]))
+            self.wait_for_followers(tuple(pairs[:_PAIRS_AT_ONCE]))
         for some in batched(pairs, _PAIRS_AT_ONCE, strict=False):
             self._begin(some)
         self.wait_for_deletes()
-        self._wait_for_followers(())
+        self.wait_for_followers()
 
     def wait_for_deletes(self) -> None:
         """Wait until no DELETE holds the rename. Raises `CommandRefused` if a deletion has ended it."""
@@ -80,7 +80,8 @@ class RenameRecord:
         self._id = response.rename_id
         return response.revision
 
-    def _wait_for_followers(self, pairs: tuple[PathPair, ...]) -> None:
+    def wait_for_followers(self, pairs: tuple[PathPair, ...] = ()) -> None:
+        """Wait until queries and pipes have followed all DELETEs of the recorded series, and of these `pairs`."""
         request = RenameRequest(RenameAction.LIST_OWED_DELETES, pairs=pairs, rename_id=self._id)
         for _ in range(round(WAIT_S / POLL_S)):
             owed = self._calls.step(request)

@@ -270,6 +270,9 @@ class Renaming:
             self._kept_from[stage.query] = comparison.first_difference
             if comparison.has_expired_points:
                 self._queries.until_expired_points_are_read(list(roots))
+            if not stage.query:
+                # A DELETE that began before the rename holds nothing, but may have taken effect during the copy.
+                self._record.wait_for_followers()
             for database, token in tokens.items():
                 calls.step(
                     RenameRequest(RenameAction.DELETE, database, roots[database], token, revision=calls.revision)

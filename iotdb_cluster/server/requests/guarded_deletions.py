@@ -172,11 +172,14 @@ class GuardedDeletion:
         """Raise `OutcomeUnknown` if a rename that was not held all the time may have copied some of the points."""
         now = await fresh_renames(self._node)
         free = [rename for rename in now.unfinished if not rename.is_held_by(token)]
-        ended = [rename for rename in now.ended if rename.revision > before.last_revision]
         overtaking = [rename for rename, _ in await self._touched(free)]
+        if free:
+            # A rename may have deleted its old series before they were listed, and then they reveal nothing.
+            now = await fresh_renames(self._node)
+        ended = [rename for rename in now.ended if rename.revision > before.last_revision]
         overtaking += [
             rename
-            for rename in ended
+            for rename in (*ended, *(now.unfinished if now.deletions != before.deletions else ()))
             if not rename.is_held_by(token) and (rename.id in held or self._may_name(rename, by_alias=False))
         ]
         if len(ended) == ENDED_MAX:

@@ -14,6 +14,7 @@ from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.protocol.rpc.transport import Port
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
+from iotdb_cluster.server.requests.guarded_deletions import GuardedDeletion
 from iotdb_cluster.server.requests.statements.executor import Statements
 from iotdb_cluster.server.requests.watches import DatabaseWatch
 from iotdb_cluster.server.requests.writes import Writes
@@ -182,6 +183,26 @@ def test_a_delete_that_a_rename_overtakes_is_not_acknowledged():
     assert f"was being renamed to {NEW}" in outcome[0].message
 
 
+def test_a_delete_is_not_acknowledged_if_the_overtaking_rename_has_just_deleted_its_series():
+    scene = plant(write_deadline_ms=60_000)
+    with held_up(Writes, "delete_points") as delete, held_up(GuardedDeletion, "_check_not_overtaken") as confirm:
+        outcome = start(scene, f"DELETE FROM {OLD}.s WHERE time >= {scene.start + COARSE_MS}")
+        scene.run_ms(100)
+
+        def before_call(name):
+            if name == "DELETE":
+                delete()
+                scene.run_ms(100)
+            elif name == "FINISH":
+                kill()
+
+        assert KILLED == run_rename(scene, OLD, NEW, before_call=before_call).status
+        confirm()
+        scene.until(lambda: bool(outcome))
+    assert BAD in scene.points(NEW).values()
+    assert isinstance(outcome[0], OutcomeUnknown)
+
+
 def test_the_command_outlasts_the_hold_of_a_delete_that_hangs_and_that_delete_fails():
     scene = plant(write_deadline_ms=2 * HOLD_MS)
     interrupt(scene)
@@ -324,6 +345,28 @@ def test_a_rename_waits_for_a_pipe_that_has_yet_to_send_a_delete():
     scene.sql(f"DELETE FROM {OLD}.s WHERE s = {BAD}")
     assert "the pipe ulm has yet to follow a DELETE" in scene.refusal(OLD, NEW)
     assert [] == unfinished(scene)
+    sites.once(deletes=True)
+    scene.rename(OLD, NEW)
+    sites.once(deletes=True)
+    assert 0 == run_rename(sites.centre, "root.ulm.old", "root.ulm.new").status
+    assert scene.points_below("root.raw") == sites.centre.content()
+
+
+def test_a_rename_waits_for_a_pipe_that_owes_a_delete_which_the_rename_has_overtaken():
+    scene = plant(write_deadline_ms=60_000)
+    scene.database = "root.raw"
+    sites = TwoSites(scene)
+    sites.once(deletes=True)
+    with held_up(Writes, "delete_points") as resume:
+        start(scene, f"DELETE FROM {OLD}.s WHERE time >= {scene.start + COARSE_MS}")
+        scene.run_ms(100)
+
+        def delete():
+            resume()
+            scene.run_ms(100)
+
+        _, output = run_rename(scene, OLD, NEW, before_call=at_call("mergeSchema", delete))
+    assert "the pipe ulm has yet to follow a DELETE" in output
     sites.once(deletes=True)
     scene.rename(OLD, NEW)
     sites.once(deletes=True)
