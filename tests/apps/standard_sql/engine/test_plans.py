@@ -78,7 +78,6 @@ def test_a_plan_serves_other_constants(pumps, resolutions, sql):
         "SELECT v > {} FROM m WHERE id = 'a' ORDER BY v",
         "SELECT v FROM m WHERE 2 > {} OR id = 'a' ORDER BY 1",
         "SELECT v FROM (SELECT v, 2 > {} AS k FROM m) AS s WHERE k AND k = (v > 2) ORDER BY 1",
-        "SELECT v FROM m WHERE n > {}9999999.5 ORDER BY 1",
         "SELECT v FROM m WHERE n >= {} AND v + n < 20 ORDER BY time, id LIMIT 1",
         "SELECT v FROM m WHERE time = (SELECT min(time) FROM m WHERE n < {0} + 1 AND n >= {0}) ORDER BY 1",
         "SELECT v FROM m JOIN (VALUES (1, 'a'), (3, 'b')) AS t(k, id) USING (id) WHERE k = {} ORDER BY 1",
@@ -87,6 +86,14 @@ def test_a_plan_serves_other_constants(pumps, resolutions, sql):
 def test_constants_that_a_scan_does_not_apply_are_not_reused(pumps, sql):
     texts = [sql.format(number) for number in (0, 1, 2, 3, 1)]
     assert [without_pushdown(pumps, text) for text in texts] == [pumps.rows(text) for text in texts]
+
+
+def test_a_constant_that_the_nodes_cannot_test_brings_its_condition_back(database):
+    database.execute("CREATE TIMESERIES $.m.a.n INT64", "INSERT INTO $.m.a(time, n) VALUES (1, 1), (2, 20000000)")
+    sql = "SELECT count(*) FROM m WHERE n > {}"
+    assert [(2,)] == database.rows(sql.format(0.5))
+    assert "values:" not in database.plan(sql.format(19999999.5))[0]
+    assert [(1,)] == database.rows(sql.format(19999999.5))
 
 
 def test_parameters_of_any_value_get_their_inferred_types(pumps, resolutions):
