@@ -8,7 +8,7 @@ import numpy as np
 
 from bench.writers import NAMES, ROWS, Tablet
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.storage.columns.sparse import cells_of
+from iotdb_cluster.columns.sparse import cells_of
 from iotdb_cluster.types.paths import node_of
 
 _Point = tuple[str, str, int, object]

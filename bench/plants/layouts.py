@@ -7,9 +7,9 @@ from itertools import starmap
 import numpy as np
 
 from bench.plants.plant import END_MS, LINE, Plant
-from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
+from iotdb_cluster.columns.blocks import ENDS, DeviceRows
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.sparse import Cells, SparseColumns
 from iotdb_cluster.storage.timeseries.ordering.layout import DeviceLoad, groups_per_device, tile_shapes
 from iotdb_cluster.storage.timeseries.parquet.format import Signature
 from iotdb_cluster.storage.timeseries.parquet.merging import regrouped

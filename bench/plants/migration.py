@@ -8,8 +8,8 @@ from dataclasses import replace
 from math import inf
 
 from bench.plants.plant import DATABASE, Plant
+from iotdb_cluster.columns.runs import RunStatistics
 from iotdb_cluster.server.query.scan.summaries.builder import build_summary
-from iotdb_cluster.storage.columns.runs import RunStatistics
 from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCache
 from iotdb_cluster.storage.timeseries.history.tested_files import TestedFiles
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, save_catalog

@@ -22,7 +22,7 @@ import pyarrow.parquet as pq
 from numpy.typing import NDArray
 from zlib_ng import zlib_ng
 
-from iotdb_cluster.storage.columns.arrow_arrays import TICKS_FIELD
+from iotdb_cluster.columns.arrow_arrays import TICKS_FIELD
 from iotdb_cluster.storage.timeseries.parquet.format import (
     FIXED_COLUMNS,
     HOURS_KEY,

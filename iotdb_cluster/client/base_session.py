@@ -41,10 +41,10 @@ from iotdb_cluster.client.tables.typed_columns import TypedColumns, read_typed_c
 from iotdb_cluster.client.tables.write_checks import WriteChoices, check_single_rows
 from iotdb_cluster.collisions.resolving import CLEAN, Resolution
 from iotdb_cluster.collisions.stored_points import StoredPoints
+from iotdb_cluster.columns.device_pages import Devices
+from iotdb_cluster.columns.values import PACKED_TIME
 from iotdb_cluster.errors import WARNING, RowsRefused, ValueRefused
 from iotdb_cluster.protocol.wire import structs
-from iotdb_cluster.storage.columns.device_pages import Devices
-from iotdb_cluster.storage.columns.values import PACKED_TIME
 from iotdb_cluster.tls import File
 from iotdb_cluster.types.client_kinds import ClientKind
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of

@@ -23,6 +23,9 @@ from iotdb_cluster.client.connections.one_thread import UNCHECKED, Turn
 from iotdb_cluster.client.connections.statuses import check, had_no_effect, typed
 from iotdb_cluster.client.encoding.pages import AS_BYTES, Column, Page, decode_rows, decode_series, joined, side_by_side
 from iotdb_cluster.client.tables.arrow import TYPE_NAME
+from iotdb_cluster.columns import frames
+from iotdb_cluster.columns.arrow_arrays import ARROW, NotUtf8, column_to_arrow
+from iotdb_cluster.columns.values import NATIVE
 from iotdb_cluster.errors import (
     ClusterError,
     CommandRefused,
@@ -34,9 +37,6 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.wire import structs
-from iotdb_cluster.storage.columns import frames
-from iotdb_cluster.storage.columns.arrow_arrays import ARROW, NotUtf8, column_to_arrow
-from iotdb_cluster.storage.columns.values import NATIVE
 from iotdb_cluster.types.dates.datetimes import date_text
 from iotdb_cluster.types.dialect import SqlDialect
 from iotdb_cluster.types.messages.wording import plural

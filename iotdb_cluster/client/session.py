@@ -26,8 +26,8 @@ from iotdb_cluster.client.tables.write_checks import (
 )
 from iotdb_cluster.collisions.resolving import CLEAN, Resolution
 from iotdb_cluster.collisions.sent_values import RowWrite
-from iotdb_cluster.storage.columns.mistaken_units import LEAST_SUSPECT
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.mistaken_units import LEAST_SUSPECT
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.types.dialect import SqlDialect
 from iotdb_cluster.types.messages.overwrites import moved_rows
 from iotdb_cluster.types.paths import stored_nodes

@@ -12,10 +12,10 @@ import pyarrow as pa
 from iotdb_cluster.client.connections.statuses import check, typed
 from iotdb_cluster.client.encoding.pages import Column, Page, plain_floats
 from iotdb_cluster.client.result import QueryHandle, Result, arrow_time, frame_of, import_optional
+from iotdb_cluster.columns.arrow_arrays import ARROW
 from iotdb_cluster.errors import MalformedInput, RemoteError
 from iotdb_cluster.protocol.postgres.interval_text import interval_text
 from iotdb_cluster.protocol.postgres.pg_types import pg_type_of
-from iotdb_cluster.storage.columns.arrow_arrays import ARROW
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 from iotdb_cluster.types.messages.wording import warning_text
 from iotdb_cluster.types.precision import Precision

@@ -8,9 +8,9 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE
 

@@ -14,9 +14,9 @@ import numpy as np
 import pyarrow as pa
 
 from iotdb_cluster.collisions.sent_values import DEVICE_FACTOR, RowsWrite, RowWrite, Write
-from iotdb_cluster.storage.columns.numbering import hashes_of
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.numbering import hashes_of
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import Times
 
 _TABLE_BYTES = 300
 """The estimated memory for the dictionary of a device's single rows."""

@@ -25,10 +25,10 @@ from iotdb_cluster.collisions.finding import NO_ROWS, Keys, are_within
 from iotdb_cluster.collisions.latest_index import LatestBatches, LatestRows
 from iotdb_cluster.collisions.sent_values import ListedWrite, RowsWrite, RowWrite, Write, series_keys
 from iotdb_cluster.collisions.timelines import Timelines
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.numbering import Coded, hashes_of, numbered
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.numbering import Coded, hashes_of, numbered
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.types.precision import LEAST_TIME, Precision
 
 _EARLIER_POINT = np.dtype(

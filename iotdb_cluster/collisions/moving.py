@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 import numpy as np
 
 from iotdb_cluster.collisions.timelines import Occupant, Timeline
-from iotdb_cluster.storage.columns.comparison import same_values
+from iotdb_cluster.columns.comparison import same_values
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 

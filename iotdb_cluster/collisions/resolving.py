@@ -12,10 +12,10 @@ from iotdb_cluster.collisions.moving import Lane, Row, note_places, place_rows
 from iotdb_cluster.collisions.sent_values import NO_TIME, RowsWrite, SentValues, series_keys
 from iotdb_cluster.collisions.stored_points import StoredPoints
 from iotdb_cluster.collisions.timelines import Occupant
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.numbering import hashes_of
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.numbering import hashes_of
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.types.precision import Precision
 
 

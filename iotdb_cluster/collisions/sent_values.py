@@ -7,9 +7,9 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.collisions.finding import NO_ROWS, Keys, repeated_keys, value_key
-from iotdb_cluster.storage.columns.numbering import Coded, hashes_of
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.numbering import Coded, hashes_of
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.types.precision import LEAST_TIME
 
 NO_TIME = -1

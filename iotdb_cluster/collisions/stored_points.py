@@ -8,11 +8,11 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.collisions.finding import are_within, value_keys
 from iotdb_cluster.collisions.sent_values import RowsWrite, series_keys
-from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.storage.columns.numbering import Coded, hashes_of
-from iotdb_cluster.storage.columns.point_groups import point_groups
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.numbering import Coded, hashes_of
+from iotdb_cluster.columns.point_groups import point_groups
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 _SCANS_MAX = 256

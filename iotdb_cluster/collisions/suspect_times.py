@@ -7,8 +7,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.collisions.finding import are_ascending, find_replaced
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 _HASH_BITS = 22

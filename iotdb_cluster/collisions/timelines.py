@@ -9,9 +9,9 @@ import numpy as np
 
 from iotdb_cluster.collisions.finding import NO_ROWS, are_within
 from iotdb_cluster.collisions.sent_values import RowsWrite
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 _POINT_BYTES, _TIMELINE_BYTES = 300, 600

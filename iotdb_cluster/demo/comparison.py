@@ -14,8 +14,8 @@ from rich.table import Column, Table
 from iotdb_cluster.cli.local.cluster import LocalNode
 from iotdb_cluster.cli.tables import number_columns, titled_table
 from iotdb_cluster.client.admin.series import SeriesReader
+from iotdb_cluster.columns.frames import Points
 from iotdb_cluster.demo.stations import Site
-from iotdb_cluster.storage.columns.frames import Points
 
 READERS = 4
 

@@ -14,6 +14,7 @@ from rich.console import Console
 
 from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
 from iotdb_cluster.client.admin.series import SeriesReader
+from iotdb_cluster.columns.frames import Points
 from iotdb_cluster.demo.comparison import compare_all, comparison_table, differences, tell_temperatures, tell_verdict
 from iotdb_cluster.demo.membership import add_node, exit_status_of, remove_node, show_shares, wait_for_exit
 from iotdb_cluster.demo.progress import start_nodes, wait_until_ready
@@ -21,7 +22,6 @@ from iotdb_cluster.demo.stations import SITE_COUNT, load_sites
 from iotdb_cluster.demo.time_line import TimeLine
 from iotdb_cluster.demo.writers import Loader, SteadyWriters, connect
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.storage.columns.frames import Points
 
 DATABASE = "root.weather"
 FIRST_SITES = 8

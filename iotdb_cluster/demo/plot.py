@@ -7,7 +7,7 @@ import numpy as np
 from matplotlib import dates
 from matplotlib.figure import Figure
 
-from iotdb_cluster.storage.columns.frames import Points
+from iotdb_cluster.columns.frames import Points
 from iotdb_cluster.types.dates.datetimes import datetime_at
 
 HOURS_SMOOTHED = 24

@@ -9,8 +9,8 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.csv
 
+from iotdb_cluster.columns.frames import Points, selection_of_latest
 from iotdb_cluster.errors import StartRefused
-from iotdb_cluster.storage.columns.frames import Points, selection_of_latest
 
 SITE_COUNT = 16
 STATIONS = ("greensboro", "sand_point")

@@ -12,8 +12,8 @@ from iotdb_cluster import Session
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
 from iotdb_cluster.client.tables.time_units import check_for_old_nodes
+from iotdb_cluster.columns.mistaken_units import UNIT_WORDS
 from iotdb_cluster.errors import RowsRefused, ValueRefused
-from iotdb_cluster.storage.columns.mistaken_units import UNIT_WORDS
 from iotdb_cluster.types.precision import Precision
 from tests.client.internal import internal
 from tests.client.rig import client_ports

@@ -10,6 +10,7 @@ import numpy as np
 import pytest
 from rich.console import Console
 
+from iotdb_cluster.columns.frames import Points
 from iotdb_cluster.demo import comparison, grow_and_shrink, load_and_lose, writers
 from iotdb_cluster.demo import scenes as main_job
 from iotdb_cluster.demo.comparison import compare_all, tell_temperatures
@@ -19,7 +20,6 @@ from iotdb_cluster.demo.time_line import TimeLine
 from iotdb_cluster.demo.writers import Loader, Writers
 from iotdb_cluster.errors import CommandRefused, OutcomeUnknown, StartRefused
 from iotdb_cluster.examples import EXAMPLES
-from iotdb_cluster.storage.columns.frames import Points
 from iotdb_cluster.topology.hashing import slot_of
 from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.identity import Node, NodeId

@@ -14,11 +14,11 @@ from functools import partial
 import numpy as np
 
 from iotdb_cluster.cluster.datagroup.planning import Planner
+from iotdb_cluster.columns.block_rows import divided_by_device, merged_blocks
+from iotdb_cluster.columns.blocks import joined
+from iotdb_cluster.columns.rearrangement import as_tables
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
-from iotdb_cluster.storage.columns.block_rows import divided_by_device, merged_blocks
-from iotdb_cluster.storage.columns.blocks import joined
-from iotdb_cluster.storage.columns.rearrangement import as_tables
 from iotdb_cluster.storage.timeseries.state import StoreState
 from iotdb_cluster.types.plans import BlockPlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import DataType

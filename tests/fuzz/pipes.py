@@ -17,10 +17,10 @@ from zlib_ng.zlib_ng import crc32
 from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import read_pipe_step
 from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
+from iotdb_cluster.columns.blocks import block_of
 from iotdb_cluster.protocol.payloads import packed_rows
 from iotdb_cluster.protocol.payloads import pipes as codec
 from iotdb_cluster.protocol.payloads.reader import read_all
-from iotdb_cluster.storage.columns.blocks import block_of
 from tests.apps.pipe import samples
 from tests.fuzz.backups import mutated_bytes
 from tests.fuzz.limits import cap_memory

@@ -16,12 +16,12 @@ import pyarrow.parquet as pq
 import pytest
 
 from iotdb_cluster.apps.import_export.importer.sources.containers import Spool, inputs_of
+from iotdb_cluster.columns.tablets import Tablet
 from iotdb_cluster.errors import PathIllegal, ValueRefused
 from iotdb_cluster.server.requests.ingest.layout import stored_device
 from iotdb_cluster.server.services.current.encoded_tablets import plain_tablet
 from iotdb_cluster.sql.rules import CURRENT, V2020
 from iotdb_cluster.sql.tokens import split
-from iotdb_cluster.storage.columns.tablets import Tablet
 from iotdb_cluster.types.schema import DataType, Encoding
 from tests.fuzz import import_files
 from tests.fuzz.limits import cap_memory

@@ -11,9 +11,9 @@ import sys
 from functools import partial
 from pathlib import Path
 
+from iotdb_cluster.columns.tablets import Tablet
 from iotdb_cluster.server.services.current.encoded_tablets import plain_tablet
 from iotdb_cluster.server.services.current.tablets import blocks_of_tablets
-from iotdb_cluster.storage.columns.tablets import Tablet
 from tests.fuzz.backups import mutated_bytes
 from tests.fuzz.limits import cap_memory
 from tests.fuzz.outcomes import count_outcomes

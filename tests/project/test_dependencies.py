@@ -127,7 +127,7 @@ with iotdb_cluster.Session("127.0.0.1:{client_port}") as session:
 # The FLOAT that is nearest to 0.1 is above it. NumPy 1 and 2 have different rules for mixed widths.
 MIXED_WIDTHS = """
 import numpy
-from iotdb_cluster.storage.columns.filters import CompareOp, DataType, compare
+from iotdb_cluster.columns.filters import CompareOp, DataType, compare
 print(compare(CompareOp.GT, numpy.array([0.1], "float32"), DataType.FLOAT, 0.1).tolist())
 """
 

@@ -8,12 +8,12 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
-from iotdb_cluster.storage.columns.comparison import PointComparison, compare_series, same_values
-from iotdb_cluster.storage.columns.frames import Column, Points
-from iotdb_cluster.storage.columns.point_groups import counts_by_series, point_groups, points_by_series, rows_with
-from iotdb_cluster.storage.columns.sparse import SparseColumns, cells_of
-from iotdb_cluster.storage.columns.values import NATIVE, blank
+from iotdb_cluster.columns.blocks import ENDS, DeviceRows
+from iotdb_cluster.columns.comparison import PointComparison, compare_series, same_values
+from iotdb_cluster.columns.frames import Column, Points
+from iotdb_cluster.columns.point_groups import counts_by_series, point_groups, points_by_series, rows_with
+from iotdb_cluster.columns.sparse import SparseColumns, cells_of
+from iotdb_cluster.columns.values import NATIVE, blank
 from iotdb_cluster.types.schema import DataType
 
 OTHER_NAN = struct.unpack(">d", bytes.fromhex("7ff8000000000001"))[0]

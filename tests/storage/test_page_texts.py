@@ -4,10 +4,10 @@ import numpy as np
 from hypothesis import given
 from hypothesis import strategies as st
 
-from iotdb_cluster.storage.columns.coded_texts import CodedTexts, TextDictionary
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.page_texts import TextCollector
-from iotdb_cluster.storage.columns.values import object_array
+from iotdb_cluster.columns.coded_texts import CodedTexts, TextDictionary
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.page_texts import TextCollector
+from iotdb_cluster.columns.values import object_array
 
 ROW_COUNT = 12
 SOURCES = st.lists(st.tuples(st.lists(st.binary(max_size=3), min_size=1, max_size=5), st.booleans()), max_size=4)

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from iotdb_cluster.storage.columns.time_lists import gaps_of, grouped
+from iotdb_cluster.columns.time_lists import gaps_of, grouped
 from iotdb_cluster.types import spans
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.span_lists import DeletedTimes, SpanList

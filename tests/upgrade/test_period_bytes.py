@@ -4,6 +4,8 @@ import zlib
 
 import pytest
 
+from iotdb_cluster.columns.blocks import rows_of
+from iotdb_cluster.columns.checksums import checksum_of
 from iotdb_cluster.protocol.payloads.periods import (
     PAGED_OFFER,
     Detail,
@@ -19,8 +21,6 @@ from iotdb_cluster.protocol.payloads.periods import (
     decode_message,
 )
 from iotdb_cluster.protocol.payloads.records import encode_record
-from iotdb_cluster.storage.columns.blocks import rows_of
-from iotdb_cluster.storage.columns.checksums import checksum_of
 from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCache
 from iotdb_cluster.storage.timeseries.history.disputes import Disputes
 from iotdb_cluster.storage.timeseries.history.periods import periods_of

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from iotdb_cluster.storage.columns.series_table import ROW
+from iotdb_cluster.columns.series_table import ROW
 from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
 from iotdb_cluster.storage.timeseries.summaries.format import SourceFile
 from iotdb_cluster.storage.timeseries.summaries.summary import Summary, load_summary_index

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Collection, Container, Iterable, Mapping
 from itertools import chain, count
 
-from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.columns.blocks import ColumnKey
 from iotdb_cluster.types.mixed_numbers import common_type
 from iotdb_cluster.types.paths import name_of
 from iotdb_cluster.types.schema import DataType

@@ -16,7 +16,7 @@ from iotdb_cluster.apps.backup.day_footers import DayFooters
 from iotdb_cluster.apps.backup.device_tags import DeviceTags
 from iotdb_cluster.client.tables.arrow import in_pieces
 from iotdb_cluster.client.tables.parquet_footer import while_footer_fits
-from iotdb_cluster.storage.columns.arrow_arrays import (
+from iotdb_cluster.columns.arrow_arrays import (
     ARROW,
     NotUtf8,
     column_from_arrow,
@@ -24,11 +24,11 @@ from iotdb_cluster.storage.columns.arrow_arrays import (
     time_type,
     times_to_arrow,
 )
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.listed_tables import ListedColumns
-from iotdb_cluster.storage.columns.mixed_numbers import in_common_type
-from iotdb_cluster.storage.columns.widening import with_moved_values
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.listed_tables import ListedColumns
+from iotdb_cluster.columns.mixed_numbers import in_common_type
+from iotdb_cluster.columns.widening import with_moved_values
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.parquet_pages import DATA_PAGE_VERSION

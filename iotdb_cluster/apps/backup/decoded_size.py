@@ -11,8 +11,8 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from iotdb_cluster.columns.parquet_leaves import leaf_batches, read_leaves
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.storage.columns.parquet_leaves import leaf_batches, read_leaves
 from iotdb_cluster.storage.timeseries.parquet.reader import LONG_TEXT_BYTES
 from iotdb_cluster.system.option_defaults import DECODED_USUAL_MB
 from iotdb_cluster.types.helpers.sizes import MIB

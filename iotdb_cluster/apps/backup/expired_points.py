@@ -15,10 +15,10 @@ import pyarrow.parquet as pq
 from iotdb_cluster.apps.backup.day_files import TEXT_BYTES_IN_MEMORY, DayFormat
 from iotdb_cluster.apps.backup.places import Place
 from iotdb_cluster.apps.backup.rows import interleaved
+from iotdb_cluster.columns.arrow_arrays import column_from_arrow
+from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.widening import are_rounded
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.storage.columns.arrow_arrays import column_from_arrow
-from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.storage.columns.widening import are_rounded
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.series_footer import DamagedFooter, SeriesFooter
 from iotdb_cluster.types.ttl_rules import expired_for

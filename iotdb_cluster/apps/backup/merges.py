@@ -20,11 +20,11 @@ from iotdb_cluster.apps.backup.saved_rows import files_within, renamed_path, run
 from iotdb_cluster.apps.copying.live_database import LiveDatabase, SeriesTypes
 from iotdb_cluster.apps.copying.progress import Progress
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import key_conflicts
+from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows, rows_by_device
+from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.values import DECIMALS, NATIVE, NUMBERS, Values, blank
 from iotdb_cluster.errors import CommandRefused, PathNotFound, RequestError
 from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, rows_by_device
-from iotdb_cluster.storage.columns.frames import Column, Mask
-from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, NUMBERS, Values, blank
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import path_above, series_path
 from iotdb_cluster.types.patterns import BELOW, Pattern

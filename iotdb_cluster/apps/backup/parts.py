@@ -18,8 +18,8 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.transfer.pull import pull_file
 from iotdb_cluster.cluster.transfer.range_sources import RangeSources
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
+from iotdb_cluster.columns.widening import NONE_WIDENED, WidenedSeries
 from iotdb_cluster.pending import drive
-from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WidenedSeries
 from iotdb_cluster.storage.timeseries.history.periods import periods_of
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent, move_content_of, of_buckets
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion

@@ -38,9 +38,9 @@ from iotdb_cluster.apps.backup.saved_rows import runs_in
 from iotdb_cluster.apps.backup.sources import RunningCluster
 from iotdb_cluster.apps.copying.progress import Progress
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
+from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.mixed_numbers import IntegerRounded
 from iotdb_cluster.errors import CommandRefused, RequestError
-from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.storage.columns.mixed_numbers import IntegerRounded
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.memory.deletions import times_within
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile

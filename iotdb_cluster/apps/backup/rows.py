@@ -4,9 +4,9 @@ from collections import Counter
 from collections.abc import Container, Iterable, Iterator, Sequence
 
 from iotdb_cluster.apps.backup.parts import ALL_BUCKETS
-from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.storage.columns.row_sizes import copied, text_sizes
-from iotdb_cluster.storage.columns.widening import WidenedSeries
+from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.row_sizes import copied, text_sizes
+from iotdb_cluster.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.jobs.file_rows import pieces_of, sparse_piece_rows
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth

@@ -6,9 +6,9 @@ from dataclasses import replace
 from iotdb_cluster.apps.backup.archive import Archive
 from iotdb_cluster.apps.backup.saved_files import FILES, path_of
 from iotdb_cluster.apps.copying.progress import Progress
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.widening import WidenedSeries
 from iotdb_cluster.errors import CommandRefused, Corruption
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.history.checksums import affected_in
 from iotdb_cluster.storage.timeseries.history.periods import Period
 from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory

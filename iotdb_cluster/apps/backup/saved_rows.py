@@ -6,7 +6,7 @@ from iotdb_cluster.apps.backup.archive import Archive
 from iotdb_cluster.apps.backup.parts import BackupPart
 from iotdb_cluster.apps.backup.rows import files_by_period, final_rows
 from iotdb_cluster.apps.backup.saved_files import FILES
-from iotdb_cluster.storage.columns.blocks import DeviceRows
+from iotdb_cluster.columns.blocks import DeviceRows
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.schema.tree import SeriesRun
 from iotdb_cluster.types.spans import Span

@@ -17,11 +17,11 @@ from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import IncompleteRangesChanged, RulesAdded
 from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import RangesChanged
 from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.comparison import PointComparison
+from iotdb_cluster.columns.expired_rows import count_expired_points
+from iotdb_cluster.columns.sparse_rows import block_in_form_of
 from iotdb_cluster.protocol.wire import structs
-from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.storage.columns.comparison import PointComparison
-from iotdb_cluster.storage.columns.expired_rows import count_expired_points
-from iotdb_cluster.storage.columns.sparse_rows import block_in_form_of
 from iotdb_cluster.types.devices import PartialFunction, RowChoice
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.patterns import BELOW

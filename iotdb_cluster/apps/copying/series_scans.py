@@ -7,7 +7,7 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.client.calls.device_calls import DeviceCalls
-from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.columns.blocks import ColumnKey
 from iotdb_cluster.types.devices import Aggregation, DeviceScan, Partial, PartialFunction, RowChoice
 
 _DEVICES_AT_ONCE = 500

@@ -9,13 +9,13 @@ from dataclasses import dataclass
 
 from iotdb_cluster.apps.copying.calls import ClusterCalls
 from iotdb_cluster.apps.copying.write_calls import block_calls
+from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.sparse_rows import block_in_form_of
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.protocol.payloads.periods import decode_message
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest, RenameResponse
-from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.storage.columns.sparse_rows import block_in_form_of
 from iotdb_cluster.types.plans import BlockPlan
 
 DEVICES_AT_ONCE = 500

@@ -4,9 +4,9 @@ from collections.abc import Iterable, Iterator
 from itertools import batched, groupby, islice
 from operator import itemgetter
 
+from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.sparse_rows import block_in_form_of
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.storage.columns.sparse_rows import block_in_form_of
 from iotdb_cluster.types.helpers.sizes import CALL_BYTES
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import Measurement

@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.mistaken_units import is_early, recent_years
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.mistaken_units import is_early, recent_years
+from iotdb_cluster.columns.values import Times
 
 Lines = tuple[Sequence[str], Times]
 """The measurement and tags of some lines as text, and their timestamps in the unit in which they were sent."""

@@ -11,7 +11,7 @@ from operator import itemgetter
 from typing import Any, NamedTuple
 
 from iotdb_cluster.apps.line_protocol.small_bodies import LineFields
-from iotdb_cluster.storage.columns.arrangement import FEW_COLUMNS
+from iotdb_cluster.columns.arrangement import FEW_COLUMNS
 from iotdb_cluster.types.block import WIDE_NUMBERS, Block, BlockColumn, CellList, NumberColumns
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.helpers.sizes import MIB

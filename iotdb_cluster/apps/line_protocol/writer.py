@@ -18,9 +18,9 @@ from iotdb_cluster.client.connections.statuses import TimeRefused, is_transient
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.collisions.stored_points import StoredPoints
+from iotdb_cluster.columns.blocks import Positions
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.errors import Busy, PathIllegal, RequestError, RowsRefused, StatusCode, ValueRefused
-from iotdb_cluster.storage.columns.blocks import Positions
-from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.paths import name_of
 from iotdb_cluster.types.precision import Precision
 

@@ -19,8 +19,8 @@ from iotdb_cluster.apps.mqtt.times import ArrivalTimes, OwnClockCheck, StatedTim
 from iotdb_cluster.apps.mqtt.values import Point, RowCollector, Series, Spellings, parse_string, points_of
 from iotdb_cluster.collisions.resolving import Rule
 from iotdb_cluster.collisions.stored_points import StoredPoints
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.types.paths import node_of
 from iotdb_cluster.types.precision import Precision
 

@@ -21,9 +21,9 @@ from iotdb_cluster.apps.mqtt.values import Point, Series, points_of, type_of
 from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.collisions.stored_points import StoredPoints
+from iotdb_cluster.columns.values import fitting, rounding_error
 from iotdb_cluster.errors import BelowSeries, ClusterError, PathExists, RequestError, StatusCode
 from iotdb_cluster.sql.names import path_text
-from iotdb_cluster.storage.columns.values import fitting, rounding_error
 from iotdb_cluster.storage.timeseries.schema.shapes import wrong_type
 from iotdb_cluster.types.messages.wording import printable
 from iotdb_cluster.types.paths import node_of, nodes_of, series_path, stored_path

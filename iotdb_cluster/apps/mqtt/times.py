@@ -18,9 +18,9 @@ from iotdb_cluster.apps.mqtt.remarks import About, Remarks
 from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.client.tables.local_times import is_skipped, offset_before_gap
 from iotdb_cluster.client.tables.time_units import SECONDS, unit_of
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.errors import CommandRefused, ValueRefused
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.dates.digit_dates import digit_date_format
 from iotdb_cluster.types.messages.wording import duration_in_words
 from iotdb_cluster.types.precision import FIRST_SET_TIME_S, GREATEST_TIME, LEAST_TIME, Precision

@@ -16,10 +16,10 @@ from iotdb_cluster.client.connections.statuses import check, node_too_old
 from iotdb_cluster.client.internal_session import InternalSession, Route
 from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeStep
+from iotdb_cluster.columns.blocks import DeviceRows
 from iotdb_cluster.errors import Busy, OutcomeUnknown, RequestError
 from iotdb_cluster.protocol.payloads import pipes as codec
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, read_all
-from iotdb_cluster.storage.columns.blocks import DeviceRows
 from iotdb_cluster.types.formats import MINIMUM_FORMAT, Feature, supports
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.pipes import (

@@ -15,12 +15,12 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.apps.pipe.pieces import Selection, SpanPiece
+from iotdb_cluster.columns.checksums import bits_of_values
+from iotdb_cluster.columns.comparison import compare_series
+from iotdb_cluster.columns.frames import Points, merged_points
+from iotdb_cluster.columns.point_groups import points_by_series
+from iotdb_cluster.columns.values import TIME
 from iotdb_cluster.errors import TypeChanged
-from iotdb_cluster.storage.columns.checksums import bits_of_values
-from iotdb_cluster.storage.columns.comparison import compare_series
-from iotdb_cluster.storage.columns.frames import Points, merged_points
-from iotdb_cluster.storage.columns.point_groups import points_by_series
-from iotdb_cluster.storage.columns.values import TIME
 from iotdb_cluster.types.pipes import SCOPES_MAX, DigestTable, ExpiredTimes, RangeDigest, Scope, SeriesKey, times_of
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType

@@ -24,10 +24,10 @@ from iotdb_cluster.apps.pipe.schemas import SchemaCopy
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause, joined_losses
 from iotdb_cluster.cluster.metagroup.derived.pipe import Link
 from iotdb_cluster.cluster.metagroup.derived.pipe_deletes import judge_surplus
+from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.point_groups import PointGroup, points_where
 from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.point_groups import PointGroup, points_where
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, series_path
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.pipes import DIGEST_MAX_POINTS, WHOLE_DEVICE, RangeDigest, Scope, SeriesKey

@@ -14,9 +14,9 @@ from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.apps.pipe.old_paths import OldPaths
 from iotdb_cluster.apps.pipe.outbox import Outbox
 from iotdb_cluster.apps.pipe.pieces import SpanPiece
-from iotdb_cluster.storage.columns.point_groups import points_by_series
-from iotdb_cluster.storage.columns.time_lists import are_listed, gaps_of, grouped, list_of_times
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.point_groups import points_by_series
+from iotdb_cluster.columns.time_lists import are_listed, gaps_of, grouped, list_of_times
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.types.listed_deletes import listed_items
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.pipes import WHOLE_DEVICE, DigestTable, Scope, SeriesKey

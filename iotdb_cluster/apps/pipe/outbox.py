@@ -10,11 +10,11 @@ from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.apps.pipe.saved_values import SavedValues
 from iotdb_cluster.apps.pipe.schema_differences import series_text
 from iotdb_cluster.client.internal_session import Route
+from iotdb_cluster.columns.blocks import DeviceRows, joined
+from iotdb_cluster.columns.row_sizes import text_sizes
+from iotdb_cluster.columns.time_lists import grouped
 from iotdb_cluster.errors import RequestError, ValueRefused
 from iotdb_cluster.protocol.payloads.packed_rows import most_packed_rows, pack_rows
-from iotdb_cluster.storage.columns.blocks import DeviceRows, joined
-from iotdb_cluster.storage.columns.row_sizes import text_sizes
-from iotdb_cluster.storage.columns.time_lists import grouped
 from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.helpers.sizes import CALL_BYTES, MIB
 from iotdb_cluster.types.schema import DataType

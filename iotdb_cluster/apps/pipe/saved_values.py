@@ -12,10 +12,10 @@ import pyarrow.parquet
 from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.apps.pipe.schema_differences import labels_of, series_text
 from iotdb_cluster.client.encoding.literals import literal_of
+from iotdb_cluster.columns.arrow_arrays import column_to_arrow, devices_to_arrow, times_to_arrow
+from iotdb_cluster.columns.blocks import DeviceRows, joined
 from iotdb_cluster.sql.names import name_text, path_text, quoted
 from iotdb_cluster.sql.rules import CURRENT
-from iotdb_cluster.storage.columns.arrow_arrays import column_to_arrow, devices_to_arrow, times_to_arrow
-from iotdb_cluster.storage.columns.blocks import DeviceRows, joined
 from iotdb_cluster.system.lookups import exists
 from iotdb_cluster.system.new_files import make_directories, sync_directory, synced
 from iotdb_cluster.types.helpers.sizes import MIB

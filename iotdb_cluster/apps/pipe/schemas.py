@@ -15,7 +15,7 @@ from iotdb_cluster.apps.pipe.schema_differences import (
     tag_key_conflicts,
 )
 from iotdb_cluster.cluster.metagroup.derived.pipe_notes import LeftOutSeries
-from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.columns.blocks import ColumnKey
 from iotdb_cluster.types.pipes import PipeRefused, PipeSchema, SeriesKey
 from iotdb_cluster.types.schema import DataType, Measurement
 from iotdb_cluster.types.widening import as_copy, former_types, widened_to

@@ -18,18 +18,18 @@ from iotdb_cluster.apps.copying.watched_writes import WrittenMeanwhile
 from iotdb_cluster.apps.rename.calls import RenameCalls
 from iotdb_cluster.apps.rename.stages import SeriesPair
 from iotdb_cluster.client.calls.device_calls import rows_in
-from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, joined
-from iotdb_cluster.storage.columns.comparison import PointComparison
-from iotdb_cluster.storage.columns.frames import Column, Mask
-from iotdb_cluster.storage.columns.point_groups import (
+from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows, joined
+from iotdb_cluster.columns.comparison import PointComparison
+from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.point_groups import (
     PointGroup,
     point_groups,
     points_by_series,
     points_where,
     rows_with,
 )
-from iotdb_cluster.storage.columns.values import Value, python_value
-from iotdb_cluster.storage.columns.widening import are_rounded
+from iotdb_cluster.columns.values import Value, python_value
+from iotdb_cluster.columns.widening import are_rounded
 from iotdb_cluster.types.devices import DeviceScan, PartialFunction, RowChoice
 from iotdb_cluster.types.paths import series_path, split_series
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME

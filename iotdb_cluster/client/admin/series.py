@@ -9,14 +9,14 @@ import numpy as np
 
 from iotdb_cluster.client.admin.calls import DATA_SERVICE, NodeClient, ask_current_report
 from iotdb_cluster.client.connections.failover import Address, Failover
+from iotdb_cluster.columns.frames import Points
+from iotdb_cluster.columns.values import NATIVE, TIME
 from iotdb_cluster.errors import ClusterError, PathNotFound, StorageGroupUnknown
 from iotdb_cluster.protocol.payloads.batches import NO_MORE, decode_batch
 from iotdb_cluster.protocol.payloads.schemas import decode_schemas
 from iotdb_cluster.protocol.rpc.caller import ThriftClient
 from iotdb_cluster.protocol.rpc.nodes import node_struct
 from iotdb_cluster.protocol.wire import structs
-from iotdb_cluster.storage.columns.frames import Points
-from iotdb_cluster.storage.columns.values import NATIVE, TIME
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.schema import DataType

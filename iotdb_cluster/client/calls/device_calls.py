@@ -11,15 +11,15 @@ from iotdb_cluster.client.calls.sparse_blocks import ExpandingColumns, block_bou
 from iotdb_cluster.client.connections.logins import Login, Logins
 from iotdb_cluster.client.connections.one_thread import UNCHECKED, Turn
 from iotdb_cluster.client.connections.statuses import check
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows, counts_of
+from iotdb_cluster.columns.device_pages import Devices
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.scan_progress import ScanProgress
+from iotdb_cluster.columns.sparse import Cells, SparseColumns, cells_of
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.errors import MalformedInput, ValueRefused
 from iotdb_cluster.protocol.payloads.device_scans import encode_scan
 from iotdb_cluster.protocol.payloads.devices import decode_devices, decode_page
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, counts_of
-from iotdb_cluster.storage.columns.device_pages import Devices
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.scan_progress import ScanProgress
-from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns, cells_of
-from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.paths import check_device, stored_nodes, stored_path
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME

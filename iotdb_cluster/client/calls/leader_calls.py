@@ -10,9 +10,9 @@ import numpy as np
 
 from iotdb_cluster.client.connections.failover import Failover
 from iotdb_cluster.client.connections.logins import Login, Logins
+from iotdb_cluster.columns.block_rows import divided_by_device
+from iotdb_cluster.columns.blocks import Positions
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.storage.columns.block_rows import divided_by_device
-from iotdb_cluster.storage.columns.blocks import Positions
 from iotdb_cluster.types.block import Block
 
 SHARE_MIN_BYTES = 32 * 1024

@@ -5,8 +5,8 @@ from math import isqrt
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.sparse import SparseColumns
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.sparse import SparseColumns
 from iotdb_cluster.types.schema import DataType
 
 BLOCK_CELLS = 1 << 20

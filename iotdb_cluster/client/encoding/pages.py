@@ -11,9 +11,9 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
+from iotdb_cluster.columns.frames import Mask, merged_times
+from iotdb_cluster.columns.values import NATIVE, unpacked_column
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.storage.columns.frames import Mask, merged_times
-from iotdb_cluster.storage.columns.values import NATIVE, unpacked_column
 from iotdb_cluster.types.helpers.bits import every_bit
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import DataType

@@ -13,9 +13,9 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from iotdb_cluster.columns.arrow_arrays import column_from_arrow, column_to_arrow
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.storage.columns.arrow_arrays import column_from_arrow, column_to_arrow
-from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType

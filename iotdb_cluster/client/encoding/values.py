@@ -13,9 +13,9 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from iotdb_cluster.client.encoding.plain_values import plain_time, plain_value
+from iotdb_cluster.columns.values import DECIMALS, NATIVE, PACKED, object_array
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.protocol.payloads.reader import blob
-from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, PACKED, object_array
 from iotdb_cluster.types.dates.datetimes import from_datetime
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType

@@ -31,11 +31,11 @@ from iotdb_cluster.client.tables.value_columns import read_values
 from iotdb_cluster.client.tables.write_checks import CheckedRows, Rows
 from iotdb_cluster.collisions.finding import value_keys
 from iotdb_cluster.collisions.sent_values import SentValues
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows, Positions, block_of
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.mistaken_units import UNITS_NS, is_early
+from iotdb_cluster.columns.values import NATIVE
 from iotdb_cluster.errors import ValueRefused
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, Positions, block_of
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.mistaken_units import UNITS_NS, is_early
-from iotdb_cluster.storage.columns.values import NATIVE
 from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.messages.wording import plural
 from iotdb_cluster.types.paths import check_device, nodes_named, stored_node, stored_path

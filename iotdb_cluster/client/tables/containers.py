@@ -19,8 +19,8 @@ from pyarrow.compute import call_function
 
 from iotdb_cluster.client.encoding.plain_values import PLAIN_TYPES, in_plain_unit
 from iotdb_cluster.client.tables.missing_values import is_missing, nan_as_gaps
+from iotdb_cluster.columns.frames import Mask
 from iotdb_cluster.errors import ValueRefused
-from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.types.messages.wording import counted
 
 type Cells = pa.ChunkedArray | list[Any]

@@ -18,7 +18,7 @@ from iotdb_cluster.client.tables.single_rows import RowValues, values_by_name
 from iotdb_cluster.client.tables.typed_columns import TypedColumns
 from iotdb_cluster.client.tables.write_checks import CheckedRows, Rows
 from iotdb_cluster.collisions.sent_values import RowsWrite, RowWrite, SentValues, Write
-from iotdb_cluster.storage.columns.numbering import hashes_of
+from iotdb_cluster.columns.numbering import hashes_of
 from iotdb_cluster.types.paths import stored_nodes, stored_path
 
 _VIEWS = frozenset({pa.string_view(), pa.binary_view()})

@@ -9,7 +9,7 @@ import numpy as np
 from iotdb_cluster.client.encoding.plain_values import plain_time
 from iotdb_cluster.client.encoding.values import time_of
 from iotdb_cluster.client.tables.local_times import NO_ROWS, ClockChanges, DeviceNumbers, is_skipped, place_local_times
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.types.precision import Precision
 
 FLOAT_ERROR_REST_NS = 999_000

@@ -9,11 +9,11 @@ from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.collisions.finding import value_keys
 from iotdb_cluster.collisions.resolving import Collision, Resolution
 from iotdb_cluster.collisions.sent_values import RowsWrite, SentValues
-from iotdb_cluster.storage.columns.blocks import Positions
-from iotdb_cluster.storage.columns.frames import ranges
-from iotdb_cluster.storage.columns.numbering import Coded, hashes_of
-from iotdb_cluster.storage.columns.shapes import SKIPPED, Shapes, names_of_fields
-from iotdb_cluster.storage.columns.values import DECIMALS, Times
+from iotdb_cluster.columns.blocks import Positions
+from iotdb_cluster.columns.frames import ranges
+from iotdb_cluster.columns.numbering import Coded, hashes_of
+from iotdb_cluster.columns.shapes import SKIPPED, Shapes, names_of_fields
+from iotdb_cluster.columns.values import DECIMALS, Times
 from iotdb_cluster.types.schema import DataType
 
 _TEXT_BYTES, _FIELD_BYTES = 40, 100

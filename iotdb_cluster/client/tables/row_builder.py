@@ -6,8 +6,8 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.client.tables.mixed_rows import MixedRows, Shape
-from iotdb_cluster.storage.columns.shapes import Shapes
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.shapes import Shapes
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.types.schema import DataType
 
 

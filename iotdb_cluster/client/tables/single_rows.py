@@ -15,8 +15,8 @@ from iotdb_cluster.client.encoding.values import text_of, time_of
 from iotdb_cluster.client.tables.missing_values import is_missing
 from iotdb_cluster.client.tables.mixed_rows import Field, MixedRows
 from iotdb_cluster.client.tables.write_checks import CheckedRows
+from iotdb_cluster.columns.shapes import Shapes
 from iotdb_cluster.errors import PathIllegal, RequestError, ValueRefused
-from iotdb_cluster.storage.columns.shapes import Shapes
 from iotdb_cluster.types.dates.datetimes import date_number
 from iotdb_cluster.types.paths import check_device, stored_nodes, stored_path
 from iotdb_cluster.types.precision import Precision

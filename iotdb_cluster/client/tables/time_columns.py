@@ -13,9 +13,9 @@ from iotdb_cluster.client.tables.arrow import is_bytes, is_local, is_text
 from iotdb_cluster.client.tables.containers import ColumnErrors, cells_of, check_no_gaps, decoded
 from iotdb_cluster.client.tables.given_times import FLOAT_ERROR_REST_NS, GivenTimes, read_single_times
 from iotdb_cluster.client.tables.local_times import DeviceNumbers, place_local_times
+from iotdb_cluster.columns.mistaken_units import UNITS_NS, mistaken_units
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.errors import ValueRefused
-from iotdb_cluster.storage.columns.mistaken_units import UNITS_NS, mistaken_units
-from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.precision import Precision
 
 

@@ -1,7 +1,7 @@
 """Recognises the unit of timestamps that are plain numbers."""
 
-from iotdb_cluster.storage.columns.mistaken_units import LIKELY_YEARS, suspect_refusal
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.mistaken_units import LIKELY_YEARS, suspect_refusal
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.types.precision import Precision
 
 SECONDS = range(10**8, 10**11)

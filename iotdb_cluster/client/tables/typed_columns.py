@@ -17,9 +17,9 @@ from iotdb_cluster.client.tables.time_columns import read_times
 from iotdb_cluster.client.tables.write_checks import CheckedRows, Rows, stored_or_same
 from iotdb_cluster.collisions.finding import value_keys
 from iotdb_cluster.collisions.sent_values import SentValues
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.values import NATIVE
 from iotdb_cluster.errors import ValueRefused
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.values import NATIVE
 from iotdb_cluster.types.paths import stored_node, stored_nodes
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType

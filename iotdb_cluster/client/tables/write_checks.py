@@ -23,8 +23,8 @@ from iotdb_cluster.client.tables.local_times import (
 from iotdb_cluster.collisions.finding import NO_ROWS, rows_that_share_a_time, unit_that_keeps_apart
 from iotdb_cluster.collisions.resolving import Rule, resolve_with
 from iotdb_cluster.collisions.sent_values import RowsWrite, SentValues
+from iotdb_cluster.columns.numbering import Coded
 from iotdb_cluster.errors import PathIllegal, ValueRefused
-from iotdb_cluster.storage.columns.numbering import Coded
 from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.messages.overwrites import KEEP_ALL_ADVICE, KEEP_LAST_ADVICE, advice_on_precision
 from iotdb_cluster.types.messages.wording import plural

@@ -10,10 +10,10 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ENDS, Positions, counts_of, packed_texts, present_of, texts_of
+from iotdb_cluster.columns.cell_lists import CellArrays
+from iotdb_cluster.columns.frames import Mask, last_of_equal
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.storage.columns.blocks import ENDS, Positions, counts_of, packed_texts, present_of, texts_of
-from iotdb_cluster.storage.columns.cell_lists import CellArrays
-from iotdb_cluster.storage.columns.frames import Mask, last_of_equal
 from iotdb_cluster.types.block import Block, BlockColumn, CellList
 from iotdb_cluster.types.messages.overwrites import given_with_alias
 from iotdb_cluster.types.plans import InsertPlan, TabletPlan

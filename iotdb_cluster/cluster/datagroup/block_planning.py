@@ -13,8 +13,7 @@ from typing import cast
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.errors import PathNotFound, RequestError, RowsNotWritten, WrongType
-from iotdb_cluster.storage.columns.blocks import (
+from iotdb_cluster.columns.blocks import (
     ColumnKey,
     DeviceRows,
     Ends,
@@ -24,9 +23,10 @@ from iotdb_cluster.storage.columns.blocks import (
     rows_by_device,
     rows_of,
 )
-from iotdb_cluster.storage.columns.frames import Column, Mask
-from iotdb_cluster.storage.columns.texts import Texts, numbers_of
-from iotdb_cluster.storage.columns.values import DECIMALS, NUMBERS, WIDER, Values, blank, fitting, rounding_error
+from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.texts import Texts, numbers_of
+from iotdb_cluster.columns.values import DECIMALS, NUMBERS, WIDER, Values, blank, fitting, rounding_error
+from iotdb_cluster.errors import PathNotFound, RequestError, RowsNotWritten, WrongType
 from iotdb_cluster.storage.timeseries.schema.shapes import wrong_type
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.types.block import Block

@@ -6,10 +6,10 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.block_rows import chosen_cells
-from iotdb_cluster.storage.columns.blocks import Positions, block_of, rows_of
-from iotdb_cluster.storage.columns.cell_lists import CellArrays
-from iotdb_cluster.storage.columns.frames import Column, Mask
+from iotdb_cluster.columns.block_rows import chosen_cells
+from iotdb_cluster.columns.blocks import Positions, block_of, rows_of
+from iotdb_cluster.columns.cell_lists import CellArrays
+from iotdb_cluster.columns.frames import Column, Mask
 from iotdb_cluster.types.block import Block, CellList
 from iotdb_cluster.types.plans import CreateSeriesPlan
 

@@ -10,6 +10,8 @@ from itertools import accumulate
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ENDS, DeviceRows
+from iotdb_cluster.columns.checksums import bits_of_values, digests_of
 from iotdb_cluster.protocol.payloads.disputes import (
     LISTED_VALUES,
     DigestPage,
@@ -19,8 +21,6 @@ from iotdb_cluster.protocol.payloads.disputes import (
     Position,
     ValuePage,
 )
-from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
-from iotdb_cluster.storage.columns.checksums import bits_of_values, digests_of
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing
 from iotdb_cluster.storage.timeseries.store import GroupStore

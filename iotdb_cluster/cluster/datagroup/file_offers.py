@@ -10,12 +10,12 @@ from iotdb_cluster.cluster.datagroup.entries import staged_content
 from iotdb_cluster.cluster.datagroup.flushing import Flusher
 from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender, file_snapshots
 from iotdb_cluster.cluster.transfer.offered_history import OfferedHistory
+from iotdb_cluster.columns.widening import WidenedSeries
 from iotdb_cluster.errors import Busy, UnknownGroup
 from iotdb_cluster.protocol.payloads.moves import GroupStep
 from iotdb_cluster.protocol.payloads.periods import PAGED_OFFER
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.protocol.payloads.snapshots import encode_data_snapshot, encode_file_snapshot
-from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent, with_staged_names
 from iotdb_cluster.storage.timeseries.store_moves import MoveOffer, widened_in
 from iotdb_cluster.topology.moves import Move, MoveRecord, MoveStep, Role

@@ -17,6 +17,8 @@ from iotdb_cluster.cluster.datagroup.sparse_planning import SparsePlanner
 from iotdb_cluster.cluster.datagroup.sparse_text_planning import SparseTextPlanner
 from iotdb_cluster.cluster.datagroup.widened_fields import Kinds, wide_creations, with_created
 from iotdb_cluster.cluster.replication.waiting import Outcome
+from iotdb_cluster.columns.blocks import packed_texts
+from iotdb_cluster.columns.tablets import block_of_tablet, names_of
 from iotdb_cluster.errors import (
     PathNotFound,
     RequestError,
@@ -29,8 +31,6 @@ from iotdb_cluster.protocol.payloads.entries import decode_close_file
 from iotdb_cluster.protocol.payloads.incarnations import named_incarnations, of_incarnations
 from iotdb_cluster.protocol.payloads.moves import in_slots, named_slots
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
-from iotdb_cluster.storage.columns.blocks import packed_texts
-from iotdb_cluster.storage.columns.tablets import block_of_tablet, names_of
 from iotdb_cluster.storage.timeseries.schema.growth import SchemaGrowth
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds, SchemaTree, device_kinds
 from iotdb_cluster.system.large_requests import turn_of

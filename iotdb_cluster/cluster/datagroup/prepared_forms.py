@@ -15,9 +15,9 @@ from typing import NamedTuple
 
 from iotdb_cluster.cluster.datagroup.entries import Change, RoutedPlan
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots
+from iotdb_cluster.columns.blocks import DeviceRows, rows_of
 from iotdb_cluster.protocol.payloads.cell_lists import ALIGNMENT
 from iotdb_cluster.protocol.payloads.forms import UNREADABLE, BlockForm, has_fixed_form, read_texts, split_plan
-from iotdb_cluster.storage.columns.blocks import DeviceRows, rows_of
 from iotdb_cluster.storage.timeseries.memory.memtable import Row, RowShape
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.system.admission import SMALL_REQUEST_BYTES

@@ -6,12 +6,12 @@ import numpy as np
 
 from iotdb_cluster.cluster.datagroup.block_planning import PreparedBlock, type_shown_by
 from iotdb_cluster.cluster.datagroup.sparse_planning import SparsePlanner
+from iotdb_cluster.columns.blocks import ENDS, Positions
+from iotdb_cluster.columns.cell_lists import bits_of
+from iotdb_cluster.columns.runs import equal_numbers
+from iotdb_cluster.columns.texts import Texts
+from iotdb_cluster.columns.values import DECIMALS, Values, refused, rounding_error
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.storage.columns.blocks import ENDS, Positions
-from iotdb_cluster.storage.columns.cell_lists import bits_of
-from iotdb_cluster.storage.columns.runs import equal_numbers
-from iotdb_cluster.storage.columns.texts import Texts
-from iotdb_cluster.storage.columns.values import DECIMALS, Values, refused, rounding_error
 from iotdb_cluster.storage.timeseries.schema.shapes import NO_SERIES
 from iotdb_cluster.types.block import BlockColumn
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType

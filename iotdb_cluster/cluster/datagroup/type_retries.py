@@ -11,11 +11,11 @@ import numpy as np
 from iotdb_cluster.cluster.datagroup.block_planning import PreparedBlock, is_mistyped, mistyped_rows
 from iotdb_cluster.cluster.datagroup.planning import PlannedBlock, Prepared
 from iotdb_cluster.cluster.replication.waiting import Outcome
+from iotdb_cluster.columns.block_rows import chosen_rows
 from iotdb_cluster.errors import RequestError, RowsNotWritten
 from iotdb_cluster.protocol.payloads.incarnations import named_incarnations, of_incarnations
 from iotdb_cluster.protocol.payloads.moves import in_slots, named_slots
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
-from iotdb_cluster.storage.columns.block_rows import chosen_rows
 from iotdb_cluster.types.plans import BlockPlan
 
 

@@ -13,8 +13,8 @@ from functools import cached_property, partial
 import structlog
 
 from iotdb_cluster.cluster.transfer.copy_plan import Holding, staged_name
+from iotdb_cluster.columns.widening import WidenedSeries
 from iotdb_cluster.errors import Busy, Corruption, FileDamaged, ReleaseTooOld, StorageFailure
-from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.logstore.earlier_node import earlier_stores
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.periods import Period

@@ -9,6 +9,7 @@ from dataclasses import replace
 from operator import attrgetter
 
 from iotdb_cluster.cluster.transfer.history_marks import marks_of
+from iotdb_cluster.columns.widening import NONE_WIDENED, WidenedSeries
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.nodes import encode_node
 from iotdb_cluster.protocol.payloads.periods import (
@@ -19,7 +20,6 @@ from iotdb_cluster.protocol.payloads.periods import (
     PeriodsRequest,
     WideSeries,
 )
-from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WidenedSeries
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_of
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, Manifest

@@ -8,6 +8,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 
 from iotdb_cluster.cluster.transfer.offered_history import OfferedHistory
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.widening import NONE_WIDENED, WidenedSeries
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.nodes import read_node
 from iotdb_cluster.protocol.payloads.periods import (
@@ -24,8 +26,6 @@ from iotdb_cluster.protocol.payloads.periods import (
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.protocol.payloads.snapshots import decode_data_snapshot
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WidenedSeries
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_of
 from iotdb_cluster.storage.timeseries.jobs.snapshots import decode_snapshot

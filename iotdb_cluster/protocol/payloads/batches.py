@@ -9,9 +9,9 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
+from iotdb_cluster.columns.values import NATIVE, PACKED, Times
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, i32, i64
-from iotdb_cluster.storage.columns.values import NATIVE, PACKED, Times
 from iotdb_cluster.types.schema import DataType
 
 NO_MORE = b""

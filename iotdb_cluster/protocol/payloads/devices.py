@@ -5,14 +5,14 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, packed, packed_texts
+from iotdb_cluster.columns.coded_texts import PackedTexts, TextDictionary
+from iotdb_cluster.columns.device_pages import DevicePage, Devices
+from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.sparse import Cells, SparseColumns
+from iotdb_cluster.columns.values import NATIVE, TIME
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i32, i64, read_all, text
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, packed, packed_texts
-from iotdb_cluster.storage.columns.coded_texts import PackedTexts, TextDictionary
-from iotdb_cluster.storage.columns.device_pages import DevicePage, Devices
-from iotdb_cluster.storage.columns.frames import Column, Mask
-from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
-from iotdb_cluster.storage.columns.values import NATIVE, TIME
 from iotdb_cluster.types.block import Packed
 from iotdb_cluster.types.devices import DeviceKind
 from iotdb_cluster.types.schema import DataType, LogicalType

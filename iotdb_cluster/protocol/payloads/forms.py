@@ -12,10 +12,10 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.cell_layouts import layout_of, with_layout
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.blocks import SPARSE_MARKER, end_of_texts
 from iotdb_cluster.protocol.payloads.cell_lists import ALIGNMENT
-from iotdb_cluster.storage.columns.cell_layouts import layout_of, with_layout
 from iotdb_cluster.types.block import Block, BlockColumn, CellList, NumberColumns, Packed
 from iotdb_cluster.types.plans import PlanKind
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType

@@ -10,12 +10,12 @@ import numpy as np
 import pyarrow as pa
 from zlib_ng.zlib_ng import crc32
 
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows, Ends
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.sparse import Cells, SparseColumns, cells_of
+from iotdb_cluster.columns.values import DECIMALS, NATIVE, Values, blank, native, object_array
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i32, read_all, text
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, Ends
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns, cells_of
-from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, Values, blank, native, object_array
 from iotdb_cluster.storage.timeseries.parquet import decimals
 from iotdb_cluster.storage.timeseries.parquet.decimals import Integers
 from iotdb_cluster.storage.timeseries.parquet.packed_arrays import PackedArrays, pack

@@ -5,11 +5,11 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import TIME, array_of
 from iotdb_cluster.server.query.operators.streams import Pages, in_memory
 from iotdb_cluster.server.query.rows import Rows, scattered
 from iotdb_cluster.server.query.selection import OutputColumn
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.values import TIME, array_of
 from iotdb_cluster.types.schema import DataType
 
 Cell = str | int | float | None

@@ -10,11 +10,11 @@ from operator import and_, or_
 
 import numpy as np
 
+from iotdb_cluster.columns.filters import fulfilled
+from iotdb_cluster.columns.frames import Mask, Points
+from iotdb_cluster.columns.values import Value
 from iotdb_cluster.protocol.payloads.scalars import VALUE_CLASSES
 from iotdb_cluster.server.query.rows import Rows
-from iotdb_cluster.storage.columns.filters import fulfilled
-from iotdb_cluster.storage.columns.frames import Mask, Points
-from iotdb_cluster.storage.columns.values import Value
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import DataType

@@ -8,8 +8,8 @@ from operator import attrgetter
 
 import numpy as np
 
+from iotdb_cluster.columns.values import PACKED, PACKED_TIME, Values
 from iotdb_cluster.server.query.rows import DataTypes, Rows
-from iotdb_cluster.storage.columns.values import PACKED, PACKED_TIME, Values
 from iotdb_cluster.types.helpers.bits import every_bit
 from iotdb_cluster.types.schema import DataType
 

@@ -6,8 +6,8 @@ from functools import cache, partial
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.storage.columns.frames import Column, Mask
-from iotdb_cluster.storage.columns.values import NATIVE, TIME, Times, blank
+from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.values import NATIVE, TIME, Times, blank
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import DataType
 

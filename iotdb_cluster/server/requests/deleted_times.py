@@ -9,13 +9,13 @@ from functools import cache
 from heapq import nlargest
 
 from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import MENDED_MAX
+from iotdb_cluster.columns.time_lists import grouped
 from iotdb_cluster.errors import PathNotFound, RequestError, StorageGroupUnknown
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.lost_files import record_lost_files
 from iotdb_cluster.server.requests.regions import RegionPlan, to_regions
-from iotdb_cluster.storage.columns.time_lists import grouped
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.plans import DeletePlan, DeleteTimesPlan, Plan, start_recording_plan
 from iotdb_cluster.types.span_lists import DeletedTimes, SpanList, parts_of

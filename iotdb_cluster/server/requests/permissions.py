@@ -13,6 +13,8 @@ from iotdb_cluster.cluster.metagroup.privileges import (
     READ_SCHEMA,
     SET_TTL,
 )
+from iotdb_cluster.columns.block_rows import chosen_rows, filled_cells
+from iotdb_cluster.columns.blocks import ENDS
 from iotdb_cluster.errors import NoLeader, RequestError, StatusCode
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks
@@ -22,8 +24,6 @@ from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.account_statements import Grantee
 from iotdb_cluster.sql.continuous import ContinuousQueryChange
 from iotdb_cluster.sql.names import current_path_text, name_text, path_text
-from iotdb_cluster.storage.columns.block_rows import chosen_rows, filled_cells
-from iotdb_cluster.storage.columns.blocks import ENDS
 from iotdb_cluster.types.block import are_inside
 from iotdb_cluster.types.paths import ROOT, is_prefix, name_of, node_of, nodes_of, series_path, split_series
 from iotdb_cluster.types.tag_paths import split_keyed_name

@@ -18,6 +18,7 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import Point
 from iotdb_cluster.cluster.metagroup.expired_times import expiry_of
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
 from iotdb_cluster.cluster.metagroup.renames import OldSeriesCopied, RenameBegun, RenameEnded
+from iotdb_cluster.columns.blocks import DeviceRows, rows_of
 from iotdb_cluster.errors import (
     ChangeRunning,
     MalformedInput,
@@ -43,7 +44,6 @@ from iotdb_cluster.server.requests.sessions import Session
 from iotdb_cluster.server.requests.ttl_changes import TtlChanges
 from iotdb_cluster.server.requests.watches import DatabaseWatch
 from iotdb_cluster.server.requests.writes import Writes
-from iotdb_cluster.storage.columns.blocks import DeviceRows, rows_of
 from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.buckets import buckets_of
 from iotdb_cluster.types.formats import Feature

@@ -12,6 +12,9 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ENDS, rows_by_device
+from iotdb_cluster.columns.device_pages import DevicePage
+from iotdb_cluster.columns.widening import are_rounded
 from iotdb_cluster.errors import ChangeRunning, NoLeader, RequestError
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
@@ -19,9 +22,6 @@ from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.query.scan.devices import DeviceCursor
 from iotdb_cluster.server.requests.regions import RegionPlan, in_part, to_regions
-from iotdb_cluster.storage.columns.blocks import ENDS, rows_by_device
-from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.widening import are_rounded
 from iotdb_cluster.types.devices import DeviceScan, MeasurementTest, RowChoice
 from iotdb_cluster.types.filters import CompareOp
 from iotdb_cluster.types.paths import series_path, split_series

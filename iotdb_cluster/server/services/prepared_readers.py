@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.values import may_not_fit
 from iotdb_cluster.protocol.payloads.cell_lists import ALIGNMENT
 from iotdb_cluster.protocol.payloads.forms import BlockForm, read_texts, value_places
 from iotdb_cluster.protocol.wire.idl import Kind
@@ -23,7 +24,6 @@ from iotdb_cluster.server.requests.ingest.records import TYPES
 from iotdb_cluster.server.requests.ingest.time_units import any_needs_check, needs_check
 from iotdb_cluster.server.requests.sessions import Session
 from iotdb_cluster.sql.tokens import has_doubled_quotes
-from iotdb_cluster.storage.columns.values import may_not_fit
 from iotdb_cluster.types.block import Packed
 from iotdb_cluster.types.client_kinds import ClientKind
 from iotdb_cluster.types.paths import stored_nodes

@@ -13,12 +13,12 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.shapes import Shapes
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.wire.binary_readers import NotCanonical, read_strings
 from iotdb_cluster.protocol.wire.idl import Kind
 from iotdb_cluster.protocol.wire.limits import Limits
 from iotdb_cluster.server.requests.ingest.layout import Positions, RowLayout, RowNames, stored_device
-from iotdb_cluster.storage.columns.shapes import Shapes
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.helpers.name_caches import with_names
 

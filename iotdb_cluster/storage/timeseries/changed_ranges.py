@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.errors import ChangeRunning
-from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan
 

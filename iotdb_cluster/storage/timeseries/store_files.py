@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
-from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WidenedSeries
+from iotdb_cluster.columns.widening import NONE_WIDENED, WidenedSeries
 from iotdb_cluster.storage.timeseries.jobs.choice import mixed_files
 from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.opening import missing_files, with_latest_indexes

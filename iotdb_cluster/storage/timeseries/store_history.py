@@ -11,9 +11,9 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
+from iotdb_cluster.columns.values import TIME
+from iotdb_cluster.columns.widening import WidenedSeries
 from iotdb_cluster.errors import Corruption
-from iotdb_cluster.storage.columns.values import TIME
-from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCache
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.disputes import Disputes

@@ -11,8 +11,8 @@ from math import inf
 
 import structlog
 
+from iotdb_cluster.columns.widening import WidenedSeries
 from iotdb_cluster.errors import Busy, JobFailed
-from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.jobs.choice import Chooser, Usable, next_split
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob, CompactionTask
 from iotdb_cluster.storage.timeseries.jobs.flush import DatabaseToFlush, FlushJob, FlushTask

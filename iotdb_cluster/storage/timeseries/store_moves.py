@@ -14,8 +14,8 @@ from dataclasses import dataclass, replace
 from math import ceil, inf
 from threading import Lock
 
+from iotdb_cluster.columns.widening import WidenedSeries
 from iotdb_cluster.errors import Busy, DiskNearlyFull
-from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCache
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.jobs.format_1 import converted_move

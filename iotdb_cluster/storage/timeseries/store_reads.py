@@ -6,8 +6,8 @@ from contextlib import closing, contextmanager
 from dataclasses import replace
 from itertools import chain
 
-from iotdb_cluster.storage.columns.filters import check_filter
-from iotdb_cluster.storage.columns.values import Value, python_value
+from iotdb_cluster.columns.filters import check_filter
+from iotdb_cluster.columns.values import Value, python_value
 from iotdb_cluster.storage.timeseries.changed_ranges import ChangedRanges
 from iotdb_cluster.storage.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.storage.timeseries.memory.deletions import NOTHING_DELETED

@@ -4,7 +4,7 @@ from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from heapq import nsmallest
 from operator import attrgetter
 
-from iotdb_cluster.storage.columns.widening import WidenedSeries
+from iotdb_cluster.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.memory.memtable import RowShape
 from iotdb_cluster.storage.timeseries.schema.crowds import Crowd, crowds
 from iotdb_cluster.storage.timeseries.schema.device_runs import DeviceRuns, matching_runs

@@ -18,9 +18,9 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from os.path import commonprefix
 
+from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.frames import Mask
 from iotdb_cluster.errors import ChangeRunning
-from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.types.paths import split_series
 
 WATCHES_MAX = 32

@@ -8,7 +8,7 @@ from iotdb_cluster.apps.backup import day_files, restores, rows
 from iotdb_cluster.apps.backup.decoded_size import decoded_bytes
 from iotdb_cluster.client.tables import parquet_footer
 from iotdb_cluster.client.tables.arrow import in_pieces
-from iotdb_cluster.storage.columns.row_sizes import text_bytes
+from iotdb_cluster.columns.row_sizes import text_bytes
 from iotdb_cluster.system.machine_memory import Memory
 from iotdb_cluster.types.helpers.sizes import MIB
 

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from iotdb_cluster.apps.backup.merges import _converted
-from iotdb_cluster.storage.columns.values import NATIVE
+from iotdb_cluster.columns.values import NATIVE
 from iotdb_cluster.types.schema import DataType
 from tests.sim.stories.values import NUMBERS, exactly_as
 

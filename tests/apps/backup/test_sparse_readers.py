@@ -12,10 +12,10 @@ from iotdb_cluster.apps.import_export.exporter import exporter, formats, sparse_
 from iotdb_cluster.apps.import_export.exporter.exporter import export_query
 from iotdb_cluster.apps.pipe import copier
 from iotdb_cluster.client.calls import sparse_blocks
+from iotdb_cluster.columns import listed_tables, sparse, wide_arrays
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.protocol.payloads import packed_rows
 from iotdb_cluster.server.requests.into import copied_points
-from iotdb_cluster.storage.columns import listed_tables, sparse, wide_arrays
 from iotdb_cluster.types.schema import DataType
 from tests.apps.backup.conftest import command
 from tests.client.internal import internal

@@ -6,9 +6,9 @@ from iotdb_cluster.apps.copying import write_calls
 from iotdb_cluster.apps.import_export.exporter import lines, sparse_texts
 from iotdb_cluster.apps.import_export.importer import table_parts
 from iotdb_cluster.apps.line_protocol import parser
+from iotdb_cluster.columns import sparse
 from iotdb_cluster.server.requests.ingest import layout
 from iotdb_cluster.server.services.v2020 import values
-from iotdb_cluster.storage.columns import sparse
 from iotdb_cluster.types import write_limits
 
 pytestmark = pytest.mark.slow

@@ -6,7 +6,7 @@ import pytest
 
 from iotdb_cluster.apps.line_protocol.parser import parse
 from iotdb_cluster.client.tables.mixed_rows import calls_of
-from iotdb_cluster.storage.columns.blocks import rows_of
+from iotdb_cluster.columns.blocks import rows_of
 from tests.counting import calls_in
 
 

@@ -7,10 +7,10 @@ from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
 from iotdb_cluster.cluster.metagroup.derived.pipe import IncomingPipe, Link, Pipe, PipeOptions, PipeView, Sweep
 from iotdb_cluster.cluster.metagroup.derived.pipe_notes import CentreExpiry, LeftOutSeries, PipeNotes, Protection
 from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
+from iotdb_cluster.columns.blocks import ENDS, DeviceRows
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import object_array
 from iotdb_cluster.protocol.payloads import pipes as codec
-from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.values import object_array
 from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.pipes import (

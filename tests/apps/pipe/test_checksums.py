@@ -6,9 +6,9 @@ from hashlib import blake2b
 import numpy as np
 import pytest
 
-from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
-from iotdb_cluster.storage.columns.checksums import digests_of
-from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.columns.blocks import ENDS, DeviceRows
+from iotdb_cluster.columns.checksums import digests_of
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.types.pipes import RangeDigest, add_digests
 from iotdb_cluster.types.schema import DataType
 from tests.apps.pipe.samples import ROWS

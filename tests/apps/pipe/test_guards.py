@@ -14,10 +14,10 @@ from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe, PipeView
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAccepted, PipeAdvanced, PipeLinked, Resync, StepId
 from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
 from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.columns.expired_rows import count_expired_points
 from iotdb_cluster.errors import ChangeRunning, DiskNearlyFull, OutOfTtl
 from iotdb_cluster.pending import drive
 from iotdb_cluster.server.requests.pipes.centre import _fenced_state
-from iotdb_cluster.storage.columns.expired_rows import count_expired_points
 from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.pipes import Database, PipeRefused, Sender
 from iotdb_cluster.types.series_ranges import RANGES_MAX, SeriesRanges

@@ -12,14 +12,14 @@ from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import read_pipe_step
 from iotdb_cluster.cluster.metagroup.entries import FormatChange
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
+from iotdb_cluster.columns.blocks import ENDS, DeviceRows
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.sparse import Cells, SparseColumns
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads import packed_rows
 from iotdb_cluster.protocol.payloads import pipes as codec
 from iotdb_cluster.protocol.payloads.packed_rows import CELLS_MAX, pack_rows, pack_sparse_rows, unpack_rows
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, i32, read_all
-from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
 from iotdb_cluster.types.formats import FORMAT_6
 from iotdb_cluster.types.pipes import DigestRequest, PipeSchema, Scope
 from iotdb_cluster.types.schema import DataType

@@ -9,11 +9,11 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from iotdb_cluster.cluster.datagroup.block_planning import BlockPlanner, _parents_first, mistyped_rows
+from iotdb_cluster.columns.blocks import block_column, packed_texts, rows_of
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import array_of, converted
 from iotdb_cluster.errors import MalformedInput, PathIllegal, PathNotFound, RowsNotWritten, ValueRefused, WrongType
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
-from iotdb_cluster.storage.columns.blocks import block_column, packed_texts, rows_of
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.values import array_of, converted
 from iotdb_cluster.storage.timeseries.schema.tree import device_kinds
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.plans import BlockPlan

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from iotdb_cluster.cluster.datagroup.planning import Planner, check_target
+from iotdb_cluster.columns.blocks import packed_texts
 from iotdb_cluster.errors import (
     BlockMustBeSplit,
     PathIllegal,
@@ -16,7 +17,6 @@ from iotdb_cluster.errors import (
     ValueRefused,
 )
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.storage.columns.blocks import packed_texts
 from iotdb_cluster.storage.timeseries.schema.tree import device_kinds
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.plans import (

@@ -7,13 +7,13 @@ import pytest
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup.readers import Readers
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import object_array
 from iotdb_cluster.errors import Busy, RequestError
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.fragments.mirrored import OpenPoints, OpenSeries
 from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.values import object_array
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.clocks import HandClock
 

@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.wire.codec import Codec
 from iotdb_cluster.server.query.result_bytes import packed_rows, rows_that_fit
@@ -11,7 +12,6 @@ from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.services.current.status import Statuses
 from iotdb_cluster.server.services.v2020 import client
 from iotdb_cluster.server.services.v2020.row_batches import answer_to_rows
-from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.rig import RPC, one_node, stock

@@ -9,12 +9,12 @@ import pytest
 
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.columns import scan_progress
 from iotdb_cluster.errors import RequestError, SlotMoving, ValueRefused
 from iotdb_cluster.server.query.plan import planner
 from iotdb_cluster.server.query.plan.class_binder import ClassBinder
 from iotdb_cluster.server.query.scan import devices as device_scans
 from iotdb_cluster.server.query.scan import series_runs, whole_devices
-from iotdb_cluster.storage.columns import scan_progress
 from iotdb_cluster.types.devices import DeviceKind, DeviceScan, MeasurementTest, RowChoice
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType, LogicalType

@@ -8,8 +8,8 @@ from typing import Any
 import numpy as np
 import pytest
 
+from iotdb_cluster.columns.blocks import ENDS
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.storage.columns.blocks import ENDS
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.schema import DataType

@@ -4,6 +4,8 @@ from functools import partial
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Points
+from iotdb_cluster.columns.scan_progress import ScanProgress
 from iotdb_cluster.server.query.aggregate.aggregators import SequentialAggregator
 from iotdb_cluster.server.query.aggregate.scan_aggregator import ScanAggregator
 from iotdb_cluster.server.query.aggregate.scan_plan import planned_scans
@@ -11,8 +13,6 @@ from iotdb_cluster.server.query.functions.partial_aggregates import PartialAggre
 from iotdb_cluster.server.query.scan.devices import PAGE_CELLS
 from iotdb_cluster.server.query.scan.scan_conditions import ScanCondition
 from iotdb_cluster.server.query.scan.store_pages import page_of_store
-from iotdb_cluster.storage.columns.frames import Points
-from iotdb_cluster.storage.columns.scan_progress import ScanProgress
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.types.filters import And, Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.paths import is_prefix

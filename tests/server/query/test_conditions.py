@@ -4,6 +4,7 @@ import numpy as np
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.server.query.predicates import (
     AllOf,
     AnyOf,
@@ -15,7 +16,6 @@ from iotdb_cluster.server.query.predicates import (
 )
 from iotdb_cluster.server.query.remote.condition_bytes import decode_condition
 from iotdb_cluster.server.query.rows import Rows
-from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.schema import DataType
 from tests.server.query.old_conditions import encode_condition

@@ -5,10 +5,10 @@ import asyncio
 import numpy as np
 import pytest
 
+from iotdb_cluster.columns import scan_progress
+from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.server.query.scan import devices
 from iotdb_cluster.server.query.scan.devices import DeviceCursor, ScannedDevices
-from iotdb_cluster.storage.columns import scan_progress
-from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 
 MAX_DEVICES = 40

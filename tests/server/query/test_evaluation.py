@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.server.query.functions.evaluation import Batch, Layout
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.value_memory import ValueBudget
@@ -16,7 +17,6 @@ from iotdb_cluster.sql.expressions import Path
 from iotdb_cluster.sql.parser.expressions import parse_expression
 from iotdb_cluster.sql.parser.reader import Reader, Source
 from iotdb_cluster.sql.rules import CURRENT
-from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
 from tests.server.query.guards import Unguarded

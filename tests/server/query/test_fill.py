@@ -3,13 +3,13 @@
 import numpy as np
 import pytest
 
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import array_of
 from iotdb_cluster.server.query.operators.fill import fill_gaps
 from iotdb_cluster.server.query.rows import Rows, concat_rows
 from iotdb_cluster.server.query.selection import OutputColumn
 from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.tree import FillMethod, GapFill
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.values import array_of
 from iotdb_cluster.types.schema import DataType
 
 TYPES = (DataType.DOUBLE, DataType.INT32, DataType.TEXT)

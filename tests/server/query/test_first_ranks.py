@@ -7,12 +7,12 @@ from random import Random
 import numpy as np
 import pytest
 
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.server.query.functions.series_functions import Series, top_or_bottom
 from iotdb_cluster.server.query.operators.sort import SortColumn, materialize
 from iotdb_cluster.server.query.operators.streams import in_memory
 from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.sql.expressions import Call
-from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.types.schema import DataType
 from tests.random_sql.oracle import rank
 from tests.server.query.guards import Unguarded

@@ -6,13 +6,13 @@ import numpy as np
 import pytest
 
 from iotdb_cluster.clock import MonotonicClock
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.pending import drive
 from iotdb_cluster.server.query.operators import fill
 from iotdb_cluster.server.query.operators.fill import _fill_linear, _Interpolated
 from iotdb_cluster.server.query.operators.streams import all_rows
 from iotdb_cluster.server.query.rows import Rows, empty_rows
 from iotdb_cluster.server.query.selection import OutputColumn
-from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.types.schema import DataType
 from tests.server.query.guards import Unguarded
 

@@ -7,13 +7,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from iotdb_cluster.columns.frames import Column, Points
+from iotdb_cluster.columns.runs import SKIPPED_POINTS, Runs
+from iotdb_cluster.columns.values import NATIVE
 from iotdb_cluster.server.query.functions.partial_aggregates import Function, PartialAggregates
 from iotdb_cluster.server.query.functions.windows import Grid, Windows
 from iotdb_cluster.server.query.result_bytes import packed_rows
 from iotdb_cluster.server.query.rows import Rows, join_by_time
-from iotdb_cluster.storage.columns.frames import Column, Points
-from iotdb_cluster.storage.columns.runs import SKIPPED_POINTS, Runs
-from iotdb_cluster.storage.columns.values import NATIVE
 from iotdb_cluster.types.schema import DataType
 
 SERIES = st.dictionaries(st.integers(-50, 50), st.integers(-1000, 1000), max_size=40)

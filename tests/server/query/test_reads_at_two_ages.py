@@ -9,10 +9,10 @@ from unittest.mock import patch
 import numpy as np
 import pytest
 
+from iotdb_cluster.columns.scan_progress import ScanProgress
+from iotdb_cluster.columns.series_table import SeriesTable
 from iotdb_cluster.server.query.scan.store_pages import page_of_store
 from iotdb_cluster.server.query.scan.summaries.upkeep import write_next_summary
-from iotdb_cluster.storage.columns.scan_progress import ScanProgress
-from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.timeseries.read import extent
 from iotdb_cluster.storage.timeseries.read.chunks import FileSource
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader

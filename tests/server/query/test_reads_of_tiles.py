@@ -6,8 +6,8 @@ from unittest.mock import patch
 
 import pytest
 
+from iotdb_cluster.columns import sparse
 from iotdb_cluster.server.query.scan.summaries.upkeep import write_next_summary
-from iotdb_cluster.storage.columns import sparse
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.read import page_reader
 from iotdb_cluster.types.devices import (

@@ -5,9 +5,9 @@ import asyncio
 import numpy as np
 import pytest
 
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.query.scan.reverse_scan import ReverseScan
-from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 from tests.server.query.guards import Unguarded

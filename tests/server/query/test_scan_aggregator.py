@@ -10,13 +10,13 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from iotdb_cluster.columns.values import NUMBERS
 from iotdb_cluster.server.query.aggregate import scan_plan
 from iotdb_cluster.server.query.aggregate.scan_plan import WantedSeries, planned_scans
 from iotdb_cluster.server.query.functions.partial_aggregates import Function, SeriesAggregates
 from iotdb_cluster.server.query.functions.windows import Grid, Windows
 from iotdb_cluster.server.query.scan import part_aggregator
 from iotdb_cluster.server.query.scan.group_tables import GroupTable
-from iotdb_cluster.storage.columns.values import NUMBERS
 from iotdb_cluster.storage.timeseries.read.chunks import LAST, FileSource
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.paths import split_series

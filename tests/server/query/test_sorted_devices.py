@@ -2,9 +2,9 @@
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.server.query.operators.sort import NEWEST_FIRST, _sorted_devices
 from iotdb_cluster.server.query.rows import Rows
-from iotdb_cluster.storage.columns.frames import Column
 
 
 def test_rows_with_the_same_time_keep_their_order():

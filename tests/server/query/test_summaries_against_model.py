@@ -6,10 +6,10 @@ from random import Random
 
 import pytest
 
+from iotdb_cluster.columns.values import NUMBERS
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.server.query.scan.summaries.reader import VisibleSummary
 from iotdb_cluster.server.query.scan.summaries.upkeep import write_next_summary
-from iotdb_cluster.storage.columns.values import NUMBERS
 from iotdb_cluster.storage.timeseries.read import page_extent
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.storage.timeseries.summaries import planning

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from iotdb_cluster.columns import arrangement
+from iotdb_cluster.columns.blocks import present_of, texts_of
 from iotdb_cluster.server.requests.ingest.layout import RowBlocks, blocks_of_rows
-from iotdb_cluster.storage.columns import arrangement
-from iotdb_cluster.storage.columns.blocks import present_of, texts_of
 
 Row = tuple[str, int, list[str]]
 """Device, time and measurements."""

@@ -4,13 +4,13 @@ import numpy as np
 from hypothesis import given
 from hypothesis import strategies as st
 
+from iotdb_cluster.columns.block_rows import chosen_rows, kind_of, merged_blocks
+from iotdb_cluster.columns.blocks import ENDS, DeviceRows, block_of
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import array_of
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock
 from iotdb_cluster.server.requests.ingest.parts import parts_of
-from iotdb_cluster.storage.columns.block_rows import chosen_rows, kind_of, merged_blocks
-from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows, block_of
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.values import array_of
 from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.block import Block, database_runs
 from iotdb_cluster.types.buckets import bucket_of, buckets_of

@@ -13,12 +13,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from iotdb_cluster.columns.blocks import rows_of
+from iotdb_cluster.columns.tablets import Tablet
 from iotdb_cluster.errors import MalformedInput, RequestError, Unsupported
 from iotdb_cluster.server.services.current import encoded_tablets
 from iotdb_cluster.server.services.current.encoded_tablets import plain_tablet
 from iotdb_cluster.server.services.current.tablets import blocks_of_tablets
-from iotdb_cluster.storage.columns.blocks import rows_of
-from iotdb_cluster.storage.columns.tablets import Tablet
 
 RECORDED = json.loads((Path(__file__).parents[2] / "golden" / "java_tablets.json").read_text())
 ENCODED = [name for name in RECORDED if not name.startswith("off")]

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from iotdb_cluster.columns.tablets import Tablet
 from iotdb_cluster.protocol.payloads.blocks import encode_block
 from iotdb_cluster.protocol.payloads.forms import split_plan
 from iotdb_cluster.protocol.wire import structs_v3
@@ -13,7 +14,6 @@ from iotdb_cluster.protocol.wire.codec import Codec
 from iotdb_cluster.server.requests.ingest.records import block_of_record, blocks_of_records
 from iotdb_cluster.server.services.current.tablets import blocks_of_tablets
 from iotdb_cluster.server.services.prepared_calls import _METHODS, _START
-from iotdb_cluster.storage.columns.tablets import Tablet
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
 

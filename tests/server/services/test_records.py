@@ -11,6 +11,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from iotdb_cluster.columns.rearrangement import as_tables
+from iotdb_cluster.columns.tablets import Tablet
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.protocol.wire import structs_v3 as structs
 from iotdb_cluster.protocol.wire.binary_readers import read_head
@@ -24,8 +26,6 @@ from iotdb_cluster.server.requests.ingest.records import block_of_record, blocks
 from iotdb_cluster.server.services import row_names
 from iotdb_cluster.server.services.current.record_batches import RecordBatch, current_codec
 from iotdb_cluster.server.services.current.tablets import blocks_of_tablets
-from iotdb_cluster.storage.columns.rearrangement import as_tables
-from iotdb_cluster.storage.columns.tablets import Tablet
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.schema import DataType, LogicalType
 from iotdb_cluster.types.write_rules import CURRENT_WRITES

@@ -7,6 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from iotdb_cluster.columns.texts import Texts
 from iotdb_cluster.errors import MalformedInput, PathIllegal, RequestError
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.protocol.wire.codec import Codec
@@ -15,7 +16,6 @@ from iotdb_cluster.protocol.wire.limits import Limits
 from iotdb_cluster.server.requests.ingest.layout import RowBlocks
 from iotdb_cluster.server.services.convert import status
 from iotdb_cluster.server.services.v2020.row_batches import answer_to_rows, node_codec, rows_of_request
-from iotdb_cluster.storage.columns.texts import Texts
 
 PLAIN = Codec()
 QUICK = node_codec(Limits())

@@ -2,9 +2,9 @@
 
 import struct
 
+from iotdb_cluster.columns.blocks import rows_of
+from iotdb_cluster.columns.tablets import Tablet
 from iotdb_cluster.server.services.current.tablets import blocks_of_tablets
-from iotdb_cluster.storage.columns.blocks import rows_of
-from iotdb_cluster.storage.columns.tablets import Tablet
 from iotdb_cluster.types.schema import DataType
 
 INT32, DOUBLE, TEXT, BOOLEAN = DataType.INT32, DataType.DOUBLE, DataType.TEXT, DataType.BOOLEAN

@@ -9,6 +9,7 @@ from random import Random
 from typing import Any
 
 from iotdb_cluster.client.encoding.pages import decode_rows
+from iotdb_cluster.columns.blocks import block_of
 from iotdb_cluster.errors import RemoteError, StatusCode, Unreachable
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.payloads.batches import decode_batch
@@ -19,7 +20,6 @@ from iotdb_cluster.protocol.rpc.nodes import node_struct
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.protocol.wire.idl import STRUCTS
 from iotdb_cluster.server.services.convert import status
-from iotdb_cluster.storage.columns.blocks import block_of
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.patterns import Pattern

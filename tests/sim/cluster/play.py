@@ -4,7 +4,7 @@ from collections.abc import Callable
 from contextlib import nullcontext
 from unittest.mock import patch
 
-from iotdb_cluster.storage.columns import sparse
+from iotdb_cluster.columns import sparse
 from tests.sim.cluster.access import AccessWorld
 from tests.sim.cluster.crowd import CrowdWorld
 from tests.sim.cluster.growth import MovingWorld, ReplacementWorld, ReplicaWorld

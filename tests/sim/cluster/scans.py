@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 from itertools import pairwise
 
+from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.errors import StatusCode
 from iotdb_cluster.protocol.payloads.device_scans import encode_scan
 from iotdb_cluster.protocol.payloads.devices import decode_page
-from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from tests.sim.cluster.clients import Client

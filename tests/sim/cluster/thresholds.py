@@ -5,12 +5,12 @@ from contextlib import ExitStack, contextmanager
 from random import Random
 from unittest.mock import patch
 
+from iotdb_cluster.columns import runs
 from iotdb_cluster.server.query import result_bytes
 from iotdb_cluster.server.query.functions import windows
 from iotdb_cluster.server.query.plan import class_binder
 from iotdb_cluster.server.query.scan import devices, part_aggregator, series_runs, store_pages
 from iotdb_cluster.server.requests.into import copied_points
-from iotdb_cluster.storage.columns import runs
 from iotdb_cluster.storage.timeseries.parquet import reader
 from iotdb_cluster.storage.timeseries.read import chunks, sparse_pages
 

@@ -7,7 +7,7 @@ from random import Random
 from unittest.mock import patch
 
 from iotdb_cluster.cluster.datagroup import log_keeping
-from iotdb_cluster.storage.columns import sparse
+from iotdb_cluster.columns import sparse
 from iotdb_cluster.storage.timeseries.jobs import folds
 from iotdb_cluster.storage.timeseries.ordering import planning
 from iotdb_cluster.storage.timeseries.settings import StoreSettings

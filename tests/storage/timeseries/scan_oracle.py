@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.values import NUMBERS
+from iotdb_cluster.columns.values import NUMBERS
 from iotdb_cluster.types.devices import (
     LOW_BITS,
     Aggregation,

@@ -5,11 +5,11 @@ from random import Random
 import numpy as np
 import pytest
 
+from iotdb_cluster.columns import arrangement
+from iotdb_cluster.columns.block_rows import chosen_rows, merged_blocks
+from iotdb_cluster.columns.rearrangement import as_tables, blocks_without_empty_cells, rearranged
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
-from iotdb_cluster.storage.columns import arrangement
-from iotdb_cluster.storage.columns.block_rows import chosen_rows, merged_blocks
-from iotdb_cluster.storage.columns.rearrangement import as_tables, blocks_without_empty_cells, rearranged
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.timeseries_model import block, device_rows, rows_in, sparse_block

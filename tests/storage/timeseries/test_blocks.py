@@ -9,10 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from iotdb_cluster.errors import MalformedInput, ValueRefused
-from iotdb_cluster.protocol.payloads.blocks import encode_block, encode_block_list
-from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
-from iotdb_cluster.storage.columns.blocks import (
+from iotdb_cluster.columns.blocks import (
     DeviceRows,
     MergedOrder,
     NumberArrays,
@@ -21,10 +18,13 @@ from iotdb_cluster.storage.columns.blocks import (
     packed_texts,
     rows_of,
 )
-from iotdb_cluster.storage.columns.buffer_parts import joined_parts
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.texts import Texts
-from iotdb_cluster.storage.columns.values import NATIVE, array_of, converted
+from iotdb_cluster.columns.buffer_parts import joined_parts
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.texts import Texts
+from iotdb_cluster.columns.values import NATIVE, array_of, converted
+from iotdb_cluster.errors import MalformedInput, ValueRefused
+from iotdb_cluster.protocol.payloads.blocks import encode_block, encode_block_list
+from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import DataType, Encoding, Measurement

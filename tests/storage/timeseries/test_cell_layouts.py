@@ -5,10 +5,10 @@ from unittest.mock import patch
 
 import pytest
 
+from iotdb_cluster.columns.blocks import rows_of
+from iotdb_cluster.columns.cell_layouts import layout_of
 from iotdb_cluster.errors import MalformedInput, RowsNotWritten
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
-from iotdb_cluster.storage.columns.blocks import rows_of
-from iotdb_cluster.storage.columns.cell_layouts import layout_of
 from iotdb_cluster.storage.timeseries.memory import visible_points
 from iotdb_cluster.storage.timeseries.schema import shapes
 from iotdb_cluster.types.plans import DeleteTimeseriesPlan

@@ -3,9 +3,9 @@
 import numpy as np
 import pytest
 
+from iotdb_cluster.columns.compact_ints import CompactInts
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
-from iotdb_cluster.storage.columns.compact_ints import CompactInts
-from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.timeseries.parquet import compact_columns, reader
 from iotdb_cluster.storage.timeseries.parquet.compact_columns import CompactColumn, compact_decimals
 from iotdb_cluster.storage.timeseries.parquet.decimals import Scaling, split

@@ -12,9 +12,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from iotdb_cluster.columns.blocks import ENDS, DeviceRows, joined
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows, joined
-from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.jobs.found_files import describe_file
 from iotdb_cluster.storage.timeseries.parquet.decimals import DIGITS_MAX

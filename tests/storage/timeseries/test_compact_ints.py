@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from iotdb_cluster.storage.columns.compact_ints import CompactInts
+from iotdb_cluster.columns.compact_ints import CompactInts
 
 
 @given(st.lists(st.integers(-(2**63), 2**63 - 1), min_size=1), st.data())

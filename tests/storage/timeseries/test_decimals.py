@@ -5,7 +5,7 @@ import numpy as np
 import pyarrow.parquet as pq
 import pytest
 
-from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.parquet.decimals import (
     DIGITS_MAX,

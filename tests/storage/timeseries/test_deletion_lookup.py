@@ -6,8 +6,8 @@ from random import Random
 import numpy as np
 import pytest
 
+from iotdb_cluster.columns.series_table import SeriesTable
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
-from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.timeseries.memory.affected_devices import Target, affected_devices
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader

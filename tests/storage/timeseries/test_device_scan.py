@@ -6,6 +6,9 @@ from random import Random
 import numpy as np
 import pytest
 
+from iotdb_cluster.columns.arrow_arrays import column_to_arrow
+from iotdb_cluster.columns.coded_texts import TextDictionary
+from iotdb_cluster.columns.series_table import SeriesTable
 from iotdb_cluster.errors import MalformedInput, SlotMoving
 from iotdb_cluster.protocol.payloads.devices import decode_page, encode_page
 from iotdb_cluster.server.query.remote.last_point_bytes import (
@@ -14,9 +17,6 @@ from iotdb_cluster.server.query.remote.last_point_bytes import (
     encode_last_points,
     encode_series,
 )
-from iotdb_cluster.storage.columns.arrow_arrays import column_to_arrow
-from iotdb_cluster.storage.columns.coded_texts import TextDictionary
-from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.types.devices import DeviceScan, RowChoice

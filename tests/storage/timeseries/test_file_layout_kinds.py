@@ -2,7 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.storage.columns.blocks import joined
+from iotdb_cluster.columns.blocks import joined
 from iotdb_cluster.storage.timeseries.parquet import file_layout
 from iotdb_cluster.storage.timeseries.parquet.file_layout import Share, joined_by_kind, layout_of_shares
 from iotdb_cluster.types.plans import DeleteTimeseriesPlan

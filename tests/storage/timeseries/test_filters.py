@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from iotdb_cluster.columns.filters import check_filter, fulfilled, time_bounds
+from iotdb_cluster.columns.frames import Points
+from iotdb_cluster.columns.values import NATIVE, object_array
 from iotdb_cluster.errors import Unsupported, ValueRefused
-from iotdb_cluster.storage.columns.filters import check_filter, fulfilled, time_bounds
-from iotdb_cluster.storage.columns.frames import Points
-from iotdb_cluster.storage.columns.values import NATIVE, object_array
 from iotdb_cluster.types.filters import And, Compare, CompareOp, FilterKind, GroupByWindows, Not, Or, Scalar, ValueClass
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.timeseries_model import fulfils, read_all, tablet

@@ -5,7 +5,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.storage.timeseries.parquet import writer
 from iotdb_cluster.types.formats import FORMAT_13, FORMAT_14
 from iotdb_cluster.types.schema import DataType

@@ -7,7 +7,7 @@ from unittest.mock import patch
 
 import pytest
 
-from iotdb_cluster.storage.columns.blocks import MergedOrder
+from iotdb_cluster.columns.blocks import MergedOrder
 from iotdb_cluster.storage.timeseries.jobs import visible_files
 from iotdb_cluster.storage.timeseries.parquet import file_form, file_layout, reader
 from iotdb_cluster.storage.timeseries.settings import StoreSettings

@@ -3,9 +3,9 @@
 import numpy as np
 import pytest
 
-from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
+from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.sparse import Cells, SparseColumns
 from iotdb_cluster.storage.timeseries.read.memory_digests import ChosenRows, row_digests
 from iotdb_cluster.types.schema import DataType
 

@@ -7,8 +7,8 @@ from random import Random
 import numpy as np
 import pytest
 
-from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.storage.timeseries.parquet.merging import UnreadPiece, merged
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.timeseries_model import device_rows

@@ -5,8 +5,8 @@ from random import Random
 
 import pytest
 
+from iotdb_cluster.columns.blocks import rows_of
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
-from iotdb_cluster.storage.columns.blocks import rows_of
 from iotdb_cluster.storage.timeseries.memory import name_list
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryTable
 from iotdb_cluster.storage.timeseries.memory.visible_points import checksum_of_blocks

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.storage.columns.blocks import rows_of
-from iotdb_cluster.storage.columns.checksums import checksum_of
+from iotdb_cluster.columns.blocks import rows_of
+from iotdb_cluster.columns.checksums import checksum_of
 from iotdb_cluster.storage.timeseries.history import checksums as checksums_module
 from iotdb_cluster.storage.timeseries.history.periods import deletions_of
 from iotdb_cluster.storage.timeseries.history.settling import SettledPeriods

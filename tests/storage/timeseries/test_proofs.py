@@ -5,9 +5,9 @@ from random import Random
 
 import pytest
 
+from iotdb_cluster.columns.blocks import rows_of
+from iotdb_cluster.columns.checksums import checksum_of
 from iotdb_cluster.errors import JobFailed
-from iotdb_cluster.storage.columns.blocks import rows_of
-from iotdb_cluster.storage.columns.checksums import checksum_of
 from iotdb_cluster.storage.timeseries.jobs import file_rows, flush
 from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice

@@ -7,9 +7,9 @@ import pytest
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.transfer.rebuild_inputs import rebuild_from
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
+from iotdb_cluster.columns.widening import NONE_WIDENED
 from iotdb_cluster.errors import JobFailed
 from iotdb_cluster.pending import drive
-from iotdb_cluster.storage.columns.widening import NONE_WIDENED
 from iotdb_cluster.storage.timeseries.jobs.check import set_aside
 from iotdb_cluster.storage.timeseries.ordering import tile_rows
 from iotdb_cluster.storage.timeseries.ordering.rebuild import TwinDiffers, may_share_points, rebuilt

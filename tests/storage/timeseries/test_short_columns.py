@@ -4,9 +4,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from iotdb_cluster.storage.columns import blocks
-from iotdb_cluster.storage.columns.checksums import checksum_of
-from iotdb_cluster.storage.columns.sparse import SparseColumns
+from iotdb_cluster.columns import blocks
+from iotdb_cluster.columns.checksums import checksum_of
+from iotdb_cluster.columns.sparse import SparseColumns
 from iotdb_cluster.storage.timeseries.memory import memtable, visible_points
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, without_deleted
 from iotdb_cluster.storage.timeseries.parquet import file_form

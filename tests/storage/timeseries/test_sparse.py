@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from iotdb_cluster.storage.columns import sparse
-from iotdb_cluster.storage.columns.blocks import DeviceRows, MergedOrder
+from iotdb_cluster.columns import sparse
+from iotdb_cluster.columns.blocks import DeviceRows, MergedOrder
 from iotdb_cluster.storage.timeseries.jobs import file_rows
 from iotdb_cluster.storage.timeseries.memory import visible_points
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion

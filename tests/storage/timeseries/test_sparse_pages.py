@@ -6,11 +6,11 @@ from random import Random
 import numpy as np
 import pytest
 
+from iotdb_cluster.columns import sparse
+from iotdb_cluster.columns.device_pages import DevicePage
+from iotdb_cluster.columns.sparse import Cells, SparseColumns
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.devices import decode_page, encode_page
-from iotdb_cluster.storage.columns import sparse
-from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
 from iotdb_cluster.storage.timeseries.read import sparse_pages
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.types.devices import DeviceScan, RowChoice

@@ -9,6 +9,7 @@ from typing import Any
 import numpy as np
 import pytest
 
+from iotdb_cluster.columns.blocks import joined
 from iotdb_cluster.errors import (
     Busy,
     MetadataRefused,
@@ -17,7 +18,6 @@ from iotdb_cluster.errors import (
     PathNotFound,
     StorageGroupUnknown,
 )
-from iotdb_cluster.storage.columns.blocks import joined
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits

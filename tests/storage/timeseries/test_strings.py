@@ -4,10 +4,10 @@ import numpy as np
 import pyarrow as pa
 import pytest
 
+from iotdb_cluster.columns import coded_texts
+from iotdb_cluster.columns.arrow_arrays import column_from_arrow
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
-from iotdb_cluster.storage.columns import coded_texts
-from iotdb_cluster.storage.columns.arrow_arrays import column_from_arrow
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.types.devices import DeviceScan, MeasurementTest, RowChoice, RowLimit
 from iotdb_cluster.types.filters import CompareOp

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from iotdb_cluster.columns.values import converted
 from iotdb_cluster.errors import MalformedInput, PathNotFound, RowsNotWritten, StorageGroupUnknown, ValueRefused
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
-from iotdb_cluster.storage.columns.values import converted
 from iotdb_cluster.types.plans import InsertPlan, SetStorageGroupPlan, TabletPlan
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.timeseries_model import read_all, tablet

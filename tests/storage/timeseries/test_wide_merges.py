@@ -4,8 +4,8 @@ from contextlib import suppress
 
 import pytest
 
+from iotdb_cluster.columns.sparse import COLUMNS_MAX
 from iotdb_cluster.errors import PathExists
-from iotdb_cluster.storage.columns.sparse import COLUMNS_MAX
 from iotdb_cluster.types.plans import CreateSeriesPlan
 from iotdb_cluster.types.schema import DataType, Measurement
 from tests.storage.timeseries.timeseries_model import read_all, tablet

@@ -8,12 +8,12 @@ from typing import Any
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import DeviceRows, block_of, rows_of
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.series_table import SeriesTable
+from iotdb_cluster.columns.values import array_of
 from iotdb_cluster.errors import RequestError, RowsNotWritten
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
-from iotdb_cluster.storage.columns.blocks import DeviceRows, block_of, rows_of
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.series_table import SeriesTable
-from iotdb_cluster.storage.columns.values import array_of
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.block import PLAIN_KINDS, Block, CellList

@@ -8,7 +8,7 @@ from typing import Any
 import pyarrow.parquet as pq
 
 from iotdb_cluster.apps.backup.rows import final_rows
-from iotdb_cluster.storage.columns.blocks import block_of
+from iotdb_cluster.columns.blocks import block_of
 from iotdb_cluster.storage.timeseries.jobs.check import damage_in
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan, InsertPlan

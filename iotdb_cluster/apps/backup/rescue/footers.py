@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.columns.blocks import ColumnKey
 from iotdb_cluster.storage.timeseries.jobs.file_rows import first_visible_series
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList, leaves_times
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth

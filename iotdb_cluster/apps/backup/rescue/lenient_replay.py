@@ -20,12 +20,12 @@ from iotdb_cluster.apps.backup.rescue.logged_writes import (
 from iotdb_cluster.apps.backup.rescue.scratch_store import ScratchStore
 from iotdb_cluster.cluster.datagroup.entries import RoutedPlan, decode_entry
 from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.columns.blocks import DeviceRows, block_of, rows_of
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.tablets import block_of_tablet, names_of
+from iotdb_cluster.columns.widening import WideKeys, WidenedSeries, are_rounded
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads.moves import GroupStep
-from iotdb_cluster.storage.columns.blocks import DeviceRows, block_of, rows_of
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.tablets import block_of_tablet, names_of
-from iotdb_cluster.storage.columns.widening import WideKeys, WidenedSeries, are_rounded
 from iotdb_cluster.storage.timeseries.watches import WatchEnded, WrittenMeanwhile
 from iotdb_cluster.topology.moves import Adoption, MoveStep
 from iotdb_cluster.types.block import Block, database_runs

@@ -6,9 +6,9 @@ from itertools import compress
 import numpy as np
 
 from iotdb_cluster.cluster.datagroup.entries import Change, RoutedPlan, decode_entry
-from iotdb_cluster.storage.columns.blocks import ENDS, counts_of, present_of
-from iotdb_cluster.storage.columns.rearrangement import as_tables
-from iotdb_cluster.storage.columns.values import CONVERTERS
+from iotdb_cluster.columns.blocks import ENDS, counts_of, present_of
+from iotdb_cluster.columns.rearrangement import as_tables
+from iotdb_cluster.columns.values import CONVERTERS
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.paths import split_series

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from iotdb_cluster.apps.backup.rescue.footers import has_had_type, is_hidden, series_in
-from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.columns.blocks import ColumnKey
 from iotdb_cluster.storage.timeseries.jobs.found_files import FileOrigin, FoundFile, read_origin
 from iotdb_cluster.storage.timeseries.jobs.move_content import move_of
 from iotdb_cluster.storage.timeseries.memory.deletions import DeletionList

@@ -10,8 +10,8 @@ import numpy as np
 
 from iotdb_cluster.client.tables.mixed_rows import Field, MixedRows
 from iotdb_cluster.client.tables.row_builder import PackedRow, RowBuilder, struct_format
+from iotdb_cluster.columns.shapes import Shapes
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.storage.columns.shapes import Shapes
 from iotdb_cluster.types.dates.datetimes import date_number, date_text
 from iotdb_cluster.types.paths import check_device, stored_node, stored_path
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision

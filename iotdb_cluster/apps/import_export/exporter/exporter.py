@@ -44,10 +44,10 @@ from iotdb_cluster.client.interactive.interrupts import cancelled_when_interrupt
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.result import TIME
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
+from iotdb_cluster.columns.wide_arrays import most_wide_rows
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.sql.names import name_text, path_text
 from iotdb_cluster.sql.times import time_literal
-from iotdb_cluster.storage.columns.wide_arrays import most_wide_rows
 from iotdb_cluster.system.lookups import exists
 from iotdb_cluster.system.new_files import make_directories, synced, write_file
 from iotdb_cluster.types.dialect import STANDARD

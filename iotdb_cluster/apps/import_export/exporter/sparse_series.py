@@ -16,12 +16,12 @@ import pyarrow as pa
 from iotdb_cluster.apps.import_export.exporter.series_columns import path_in
 from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.client.internal_session import InternalSession
-from iotdb_cluster.storage.columns.arrow_arrays import ARROW, cells_from_arrow, cells_to_arrow, column_to_arrow
-from iotdb_cluster.storage.columns.frames import Column, merged_times
-from iotdb_cluster.storage.columns.sparse import CELLS_PER_POINT, Cells, SparseColumns, concatenated_cells
-from iotdb_cluster.storage.columns.sparse_rows import series_of_points
-from iotdb_cluster.storage.columns.values import TIME, Times, blank, text_bytes_of
-from iotdb_cluster.storage.columns.wide_arrays import wide_arrays
+from iotdb_cluster.columns.arrow_arrays import ARROW, cells_from_arrow, cells_to_arrow, column_to_arrow
+from iotdb_cluster.columns.frames import Column, merged_times
+from iotdb_cluster.columns.sparse import CELLS_PER_POINT, Cells, SparseColumns, concatenated_cells
+from iotdb_cluster.columns.sparse_rows import series_of_points
+from iotdb_cluster.columns.values import TIME, Times, blank, text_bytes_of
+from iotdb_cluster.columns.wide_arrays import wide_arrays
 from iotdb_cluster.types.paths import series_path, split_series
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType

@@ -18,11 +18,11 @@ from iotdb_cluster.apps.import_export.exporter.series_columns import SeriesColum
 from iotdb_cluster.apps.import_export.exporter.sparse_series import ListedRows, SparseSeries
 from iotdb_cluster.apps.import_export.guard import guarded_texts
 from iotdb_cluster.client.encoding.time_texts import time_texts
+from iotdb_cluster.columns.arrow_arrays import column_to_arrow
+from iotdb_cluster.columns.frames import Column, last_of_equal
+from iotdb_cluster.columns.runs import Positions, equal_numbers
+from iotdb_cluster.columns.sparse import Cells
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.storage.columns.arrow_arrays import column_to_arrow
-from iotdb_cluster.storage.columns.frames import Column, last_of_equal
-from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
-from iotdb_cluster.storage.columns.sparse import Cells
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.write_limits import ROW_FIELDS_MAX
 

@@ -31,10 +31,10 @@ from iotdb_cluster.collisions.resolving import Rule, resolve_with
 from iotdb_cluster.collisions.sent_values import RowsWrite, SentValues
 from iotdb_cluster.collisions.stored_points import StoredPoints
 from iotdb_cluster.collisions.suspect_times import SuspectTimes
-from iotdb_cluster.storage.columns.numbering import Coded, hashes_of
-from iotdb_cluster.storage.columns.point_groups import point_groups
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import DECIMALS
+from iotdb_cluster.columns.numbering import Coded, hashes_of
+from iotdb_cluster.columns.point_groups import point_groups
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import DECIMALS
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.paths import series_path, split_series
 from iotdb_cluster.types.precision import GREATEST_TIME, Precision

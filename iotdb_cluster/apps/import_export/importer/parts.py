@@ -10,9 +10,9 @@ from typing import Protocol
 from iotdb_cluster.apps.import_export.importer.points import Points, no_points
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow
 from iotdb_cluster.client.internal_session import InternalSession
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import Times
 
 type Expired = dict[str, tuple[int, int, int]]
 """The rows that a time to live has refused, by the reason: their number, the first and the last time."""

@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.collisions.finding import Keys, find_replaced
 from iotdb_cluster.collisions.suspect_times import hashed
-from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE
+from iotdb_cluster.columns.values import DECIMALS, NATIVE
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.schema import DataType
 

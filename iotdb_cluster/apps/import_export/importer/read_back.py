@@ -9,11 +9,11 @@ from iotdb_cluster.apps.import_export.importer.points import POINT, Names, Point
 from iotdb_cluster.client.calls.device_calls import rows_in
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.collisions.finding import fingerprints
-from iotdb_cluster.storage.columns.blocks import Positions
-from iotdb_cluster.storage.columns.comparison import same_values
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.point_groups import PointGroup, point_groups
-from iotdb_cluster.storage.columns.values import DECIMALS, Times, Values
+from iotdb_cluster.columns.blocks import Positions
+from iotdb_cluster.columns.comparison import same_values
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.point_groups import PointGroup, point_groups
+from iotdb_cluster.columns.values import DECIMALS, Times, Values
 
 PAIR = np.dtype([*POINT.descr, ("stored", "i8"), ("stored_type", "i1")])
 """A point of a file, with the fingerprint and the type of the value in the cluster."""

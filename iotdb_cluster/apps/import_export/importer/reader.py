@@ -39,10 +39,10 @@ from iotdb_cluster.apps.import_export.importer.sources.unread_lines import Unrea
 from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
 from iotdb_cluster.apps.import_export.tool_form import unquoted
 from iotdb_cluster.client.encoding.time_texts import format_timestamp
+from iotdb_cluster.columns.arrow_arrays import ARROW
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.values import DECIMALS, Times
 from iotdb_cluster.errors import PathIllegal, ValueRefused
-from iotdb_cluster.storage.columns.arrow_arrays import ARROW
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.values import DECIMALS, Times
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType

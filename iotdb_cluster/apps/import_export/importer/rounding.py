@@ -16,8 +16,8 @@ from iotdb_cluster.apps.import_export.importer.cells.times import TimeReader
 from iotdb_cluster.apps.import_export.importer.cells.values import mask_of, plain_numbers
 from iotdb_cluster.apps.import_export.importer.layout import quoted, types_option
 from iotdb_cluster.apps.import_export.importer.reader import Reader, Rows, Values
+from iotdb_cluster.columns.frames import Mask
 from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.types.paths import name_of, split_series
 from iotdb_cluster.types.precision import Precision
 

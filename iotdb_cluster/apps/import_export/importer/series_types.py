@@ -27,9 +27,9 @@ from iotdb_cluster.apps.import_export.importer.lines.fields import LineField
 from iotdb_cluster.apps.import_export.importer.reader import Readings
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
 from iotdb_cluster.client.internal_session import InternalSession
+from iotdb_cluster.columns.values import DECIMALS
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.names import current_path_text, path_text
-from iotdb_cluster.storage.columns.values import DECIMALS
 from iotdb_cluster.types.mixed_numbers import common_type
 from iotdb_cluster.types.paths import name_of, path_above, series_path, split_series, stored_node, stored_path
 from iotdb_cluster.types.schema import DataType

@@ -22,7 +22,7 @@ from iotdb_cluster.apps.import_export.importer.layout import shown
 from iotdb_cluster.apps.import_export.importer.reader import Reader, Rows
 from iotdb_cluster.apps.import_export.importer.rounding import are_rounded_cells
 from iotdb_cluster.apps.import_export.importer.sources.table import Positions
-from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.columns.frames import Mask
 
 _USUAL = kind.NUMBERS | kind.BOOLEAN
 

@@ -18,10 +18,10 @@ from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.tables.arrow import TYPE_NAME
 from iotdb_cluster.collisions.finding import fingerprints
 from iotdb_cluster.collisions.suspect_times import SuspectTimes
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.errors import RowsRefused, StatusCode
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import Times
 
 TIME, DEVICE = "\0time", "\0device"
 """The names of the time and device columns in the tables that are passed to `insert_table`. No series can have them."""

@@ -18,8 +18,8 @@ from iotdb_cluster.apps.import_export.importer.points import Points, last_points
 from iotdb_cluster.apps.import_export.importer.read_back import MISSING, are_equal, read_back
 from iotdb_cluster.client.interactive.schema_lookup import SchemaLookup
 from iotdb_cluster.client.internal_session import InternalSession
+from iotdb_cluster.columns.frames import Mask
 from iotdb_cluster.sql.names import path_text
-from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType

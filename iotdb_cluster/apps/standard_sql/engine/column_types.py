@@ -7,8 +7,8 @@ import pyarrow as pa
 
 from iotdb_cluster.apps.standard_sql.engine.times import TIMESTAMPTZ, to_timestamps
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
-from iotdb_cluster.storage.columns.arrow_arrays import column_from_arrow, column_to_arrow
-from iotdb_cluster.storage.columns.mixed_numbers import IntegerRounded, in_common_type
+from iotdb_cluster.columns.arrow_arrays import column_from_arrow, column_to_arrow
+from iotdb_cluster.columns.mixed_numbers import IntegerRounded, in_common_type
 from iotdb_cluster.types.mixed_numbers import common_type
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType, LogicalType

@@ -9,9 +9,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from iotdb_cluster.apps.standard_sql.engine.column_types import SeriesType
-from iotdb_cluster.storage.columns.device_pages import Devices
-from iotdb_cluster.storage.columns.numbering import numbered_rows
-from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.columns.device_pages import Devices
+from iotdb_cluster.columns.numbering import numbered_rows
+from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.types.paths import name_of, nodes_of
 
 _SEPARATOR = "\0"

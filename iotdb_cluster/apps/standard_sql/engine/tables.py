@@ -20,8 +20,8 @@ from iotdb_cluster.apps.standard_sql.engine.device_list import DeviceList, Table
 from iotdb_cluster.apps.standard_sql.engine.names import Named, Names
 from iotdb_cluster.apps.standard_sql.engine.resolution.named_columns import NamedColumns, columns_of_schema
 from iotdb_cluster.apps.standard_sql.engine.times import TIMESTAMPTZ
-from iotdb_cluster.storage.columns.numbering import numbered, numbered_rows
-from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
+from iotdb_cluster.columns.numbering import numbered, numbered_rows
+from iotdb_cluster.columns.runs import Positions, equal_numbers
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import name_of, nodes_of
 from iotdb_cluster.types.precision import Precision

@@ -26,7 +26,7 @@ from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.transfer.range_sources import RangeSources, at_hand
 from iotdb_cluster.cluster.transfer.rebuild_inputs import rebuild_from
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
-from iotdb_cluster.storage.columns.widening import NONE_WIDENED
+from iotdb_cluster.columns.widening import NONE_WIDENED
 from iotdb_cluster.storage.timeseries.ordering.rebuild import Rebuild
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.periods import Checksum

@@ -9,6 +9,8 @@ from typing import Any
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import TIME, array_of
 from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan
 from iotdb_cluster.server.query.aggregate.aggregate_scan import Point, last_points
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
@@ -18,8 +20,6 @@ from iotdb_cluster.server.query.scan.row_scan import scan_rows
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.sql.tree import Fill, FillMethod, FillRule
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.values import TIME, array_of
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 

@@ -12,6 +12,8 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan, StoredCall
 from iotdb_cluster.server.query.aggregate.aggregators import Aggregator
 from iotdb_cluster.server.query.context import Guard
@@ -27,8 +29,6 @@ from iotdb_cluster.server.query.predicates import Predicate, all_of, time_range,
 from iotdb_cluster.server.query.rows import Rows, empty_column
 from iotdb_cluster.sql.expressions import Call, Expression
 from iotdb_cluster.sql.rules import Rules
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.filters import CompareOp
 from iotdb_cluster.types.schema import DataType
 

@@ -7,16 +7,16 @@ from math import gcd
 
 import numpy as np
 
+from iotdb_cluster.columns.device_pages import DevicePage
+from iotdb_cluster.columns.runs import Positions, Runs
+from iotdb_cluster.columns.values import Values
+from iotdb_cluster.columns.widening import check_no_wider
 from iotdb_cluster.server.query.aggregate.scan_plan import PlannedScan, SimilarColumns
 from iotdb_cluster.server.query.functions.partial_aggregates import PartialAggregates, SeriesAggregates
 from iotdb_cluster.server.query.functions.windows import Grid, Groups
 from iotdb_cluster.server.query.scan.devices import DeviceCursor
 from iotdb_cluster.server.query.scan.group_tables import PARTIAL_NAMES
 from iotdb_cluster.server.query.scan.scan_conditions import ScanCondition
-from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.runs import Positions, Runs
-from iotdb_cluster.storage.columns.values import Values
-from iotdb_cluster.storage.columns.widening import check_no_wider
 from iotdb_cluster.types.devices import Aggregation, DeviceScan, PartialFunction, RowChoice
 
 

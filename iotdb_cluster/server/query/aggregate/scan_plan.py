@@ -13,12 +13,12 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.frames import ranges
+from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.server.query.scan.scan_conditions import ScanCondition
 from iotdb_cluster.server.query.scan.scan_packing import packed
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.frames import ranges
-from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.types.devices import SCAN_MAX_PARTIALS, Partial, PartialFunction
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.widening import NARROWER, wider_types

@@ -11,6 +11,11 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.frames import Column, ranges
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.series_table import SeriesTable
+from iotdb_cluster.columns.values import DECIMALS, Values, object_array
 from iotdb_cluster.pending import gather
 from iotdb_cluster.server.query.functions.cast import decimal_texts
 from iotdb_cluster.server.query.operators.streams import Step
@@ -23,11 +28,6 @@ from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.server.query.selection import OutputColumn
 from iotdb_cluster.sql.names import are_words
 from iotdb_cluster.sql.rules import Rules
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.frames import Column, ranges
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.series_table import SeriesTable
-from iotdb_cluster.storage.columns.values import DECIMALS, Values, object_array
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.paths import ROOT, series_path

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
+from iotdb_cluster.columns.blocks import ColumnKey
 from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan
 from iotdb_cluster.server.query.aggregate.scan_aggregator import pane_width
 from iotdb_cluster.server.query.aggregate.scan_plan import partial_functions
@@ -12,7 +13,6 @@ from iotdb_cluster.server.query.scan.aggregate_source import END_VALUES, Aggrega
 from iotdb_cluster.server.query.scan.scan_conditions import scan_condition
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.server.query.selection import KnownSeries
-from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.types.devices import SCAN_MAX_TESTS, PartialFunction
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.paths import split_series

@@ -18,6 +18,14 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.device_pages import DevicePage
+from iotdb_cluster.columns.frames import Column, ranges
+from iotdb_cluster.columns.numbering import numbered
+from iotdb_cluster.columns.runs import Positions, equal_numbers
+from iotdb_cluster.columns.series_table import SeriesTable
+from iotdb_cluster.columns.values import Times, Values
+from iotdb_cluster.columns.widening import check_no_wider
 from iotdb_cluster.pending import gather
 from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan
 from iotdb_cluster.server.query.aggregate.aggregate_scan import aggregate_once, class_aggregator
@@ -36,14 +44,6 @@ from iotdb_cluster.server.query.scan.devices import DeviceCursor
 from iotdb_cluster.server.query.scan.slot_checks import owners_of
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.server.query.selection import KnownSeries
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.frames import Column, ranges
-from iotdb_cluster.storage.columns.numbering import numbered
-from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
-from iotdb_cluster.storage.columns.series_table import SeriesTable
-from iotdb_cluster.storage.columns.values import Times, Values
-from iotdb_cluster.storage.columns.widening import check_no_wider
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints
 from iotdb_cluster.storage.timeseries.read.ordered_chunks import OrderedChunks
 from iotdb_cluster.types.devices import DeviceScan, RowChoice

@@ -7,6 +7,8 @@ over several groups.
 from collections.abc import Sequence
 
 from iotdb_cluster.cluster.datagroup.readers import RemoteReader
+from iotdb_cluster.columns.filters import check_filter, fulfilled, time_bounds
+from iotdb_cluster.columns.frames import Column, Points
 from iotdb_cluster.errors import WrongGroup
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.fragments.open_rows import OpenRows
@@ -19,8 +21,6 @@ from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.query.scan.row_scan import scan_rows
 from iotdb_cluster.server.query.scan.slot_checks import databases_met
 from iotdb_cluster.server.query.scan.sources import Sources
-from iotdb_cluster.storage.columns.filters import check_filter, fulfilled, time_bounds
-from iotdb_cluster.storage.columns.frames import Column, Points
 from iotdb_cluster.storage.timeseries.read.series_scan import SeriesScan
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import GroupId, NodeId

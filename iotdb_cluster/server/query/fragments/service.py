@@ -12,6 +12,7 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup.groups import is_outvoted_follower
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.replication.runtime import unknown_group
+from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.errors import Busy, MalformedInput
 from iotdb_cluster.protocol.payloads.schemas import encode_schemas
 from iotdb_cluster.server.query.context import QueryContext
@@ -31,7 +32,6 @@ from iotdb_cluster.server.query.scan.slot_checks import check_held, check_known,
 from iotdb_cluster.server.query.scan.sources import Sources, open_held_devices
 from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.sql.statements import ConsistencyLevel
-from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.storage.timeseries.read.extent import Extent
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, PageStrings, fitting_page

@@ -11,6 +11,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import DECIMALS, NATIVE, Times, Values
 from iotdb_cluster.server.query.functions.groups import satisfied
 from iotdb_cluster.server.query.functions.numbers import subtract
 from iotdb_cluster.server.query.functions.options import ExpressionRefused, check_options, flag
@@ -27,9 +30,6 @@ from iotdb_cluster.server.query.functions.windows import Groups
 from iotdb_cluster.server.query.rows import Rows, concat_rows, empty_column, scattered
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, MergedSeries, Path, Time, text_of
 from iotdb_cluster.sql.rules import Rules
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, Times, Values
 from iotdb_cluster.types.schema import DataType, LogicalType
 
 _MOMENTS = {

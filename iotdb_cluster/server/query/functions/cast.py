@@ -7,9 +7,9 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from iotdb_cluster.columns.arrow_arrays import ARROW
+from iotdb_cluster.columns.values import DECIMALS, Values, object_array
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
-from iotdb_cluster.storage.columns.arrow_arrays import ARROW
-from iotdb_cluster.storage.columns.values import DECIMALS, Values, object_array
 from iotdb_cluster.types.schema import DataType, LogicalType
 
 ARROW_TYPES = ARROW | {DataType.TEXT: pa.binary()}

@@ -8,10 +8,10 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from iotdb_cluster.columns.frames import Mask, ranges
+from iotdb_cluster.columns.runs import Positions, Runs
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.server.query.functions.windows import Groups
-from iotdb_cluster.storage.columns.frames import Mask, ranges
-from iotdb_cluster.storage.columns.runs import Positions, Runs
-from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.storage.timeseries.read.chunks import searched
 from iotdb_cluster.types.precision import GREATEST_TIME
 

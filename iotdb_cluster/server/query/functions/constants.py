@@ -10,6 +10,7 @@ from datetime import date
 
 import numpy as np
 
+from iotdb_cluster.columns.values import CONVERTERS, Value
 from iotdb_cluster.server.query.context import BatchTooLarge
 from iotdb_cluster.server.query.functions.evaluation import constant_value
 from iotdb_cluster.server.query.functions.options import ExpressionRefused, option
@@ -17,7 +18,6 @@ from iotdb_cluster.server.query.functions.scalars import SCALARS
 from iotdb_cluster.server.query.functions.sql_types import SqlType, TypedConstant, kind_of, stored_as
 from iotdb_cluster.sql.expressions import COMPARISONS, Call, Constant, Expression, Path, parts_of, text_of
 from iotdb_cluster.sql.rules import Rules
-from iotdb_cluster.storage.columns.values import CONVERTERS, Value
 from iotdb_cluster.types.schema import DataType, LogicalType
 
 COMPARING = COMPARISONS | {"in", "not in", "between", "not between", "in_range", "on_off"}

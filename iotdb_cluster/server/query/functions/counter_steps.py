@@ -9,12 +9,12 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import Values
 from iotdb_cluster.server.query.assumptions import Assumption
 from iotdb_cluster.server.query.functions.cells import Amounts
 from iotdb_cluster.server.query.functions.numbers import subtract
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import Values
 
 JITTER_RATIO = 10
 """The threshold for jitter: a counter that falls by up to a tenth of its reading has not restarted.

@@ -13,6 +13,9 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from iotdb_cluster.columns.frames import Column, Mask, Points
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import NATIVE, TIME, object_array, text_bytes_of
 from iotdb_cluster.server.query.functions.cast import ARROW_TYPES, cast
 from iotdb_cluster.server.query.functions.options import ExpressionRefused, flag
 from iotdb_cluster.server.query.functions.scalars import SCALARS, Array, as_double, as_text, signed
@@ -26,9 +29,6 @@ from iotdb_cluster.server.query.functions.value_memory import (
 )
 from iotdb_cluster.server.query.rows import CELL_BYTES, TEXT_BYTES, Rows, concat_rows, empty_column, scattered
 from iotdb_cluster.sql.expressions import COMPARISONS, NULL, Call, Constant, Expression, Time, Value, parts_of, text_of
-from iotdb_cluster.storage.columns.frames import Column, Mask, Points
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import NATIVE, TIME, object_array, text_bytes_of
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
 

@@ -3,13 +3,13 @@
 from collections.abc import Callable, Iterator
 from contextlib import closing
 
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import text_bytes_of
 from iotdb_cluster.server.query.context import BatchTooLarge, Guard
 from iotdb_cluster.server.query.functions.evaluation import Batch, Layout
 from iotdb_cluster.server.query.functions.value_memory import RowBudget, ValueBudget
 from iotdb_cluster.server.query.rows import CELL_BYTES, Rows, concat_columns
 from iotdb_cluster.sql.expressions import Call, Expression
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.values import text_bytes_of
 
 _SIZE_FACTOR = 4
 """The factor by which a part shrinks if it does not fit, and the most by which it grows from one part to the next."""

@@ -5,14 +5,14 @@ from operator import eq, ge, gt, le, lt, ne
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column, Mask, ranges
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import Times, Values
 from iotdb_cluster.server.query.functions.numbers import differ, is_nan
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.sql_types import NUMBERS, SqlType
 from iotdb_cluster.server.query.functions.windows import Groups
 from iotdb_cluster.sql.tree import ConditionGroups, CountGroups, Grouping, SessionGroups, TimeGroups, VariationGroups
-from iotdb_cluster.storage.columns.frames import Column, Mask, ranges
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import Times, Values
 
 _SIGNS = {">=": ge, "<=": le, ">": gt, "<": lt, "=": eq, "!=": ne}
 

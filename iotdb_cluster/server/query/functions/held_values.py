@@ -22,6 +22,9 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import DTypeLike
 
+from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import TIME, Times, Values, array_of
 from iotdb_cluster.server.query.assumptions import Assumption
 from iotdb_cluster.server.query.context import Guard
 from iotdb_cluster.server.query.functions.cells import Amounts, CellRuns, Cells, Steps, time_between
@@ -34,9 +37,6 @@ from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.sql_types import stored_as
 from iotdb_cluster.server.query.functions.weighted import SERIES, Formula, Weighted
 from iotdb_cluster.server.query.rows import Rows
-from iotdb_cluster.storage.columns.frames import Column, Mask
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import TIME, Times, Values, array_of
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
 

@@ -22,11 +22,11 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import DTypeLike
 
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import TIME, Times, Values
 from iotdb_cluster.server.query.functions.cells import Amounts
 from iotdb_cluster.server.query.functions.counter_steps import JITTER_RATIO, is_restart
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import TIME, Times, Values
 
 _REACH = 2
 """The number of changes before and after a step that can make it doubtful."""

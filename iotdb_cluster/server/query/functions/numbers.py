@@ -3,7 +3,7 @@
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.storage.columns.values import Values
+from iotdb_cluster.columns.values import Values
 
 
 def is_nan(values: Values) -> NDArray[np.bool_]:

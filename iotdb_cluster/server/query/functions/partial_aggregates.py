@@ -11,12 +11,12 @@ from itertools import repeat
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column, Points
+from iotdb_cluster.columns.runs import PARTIALS, Positions, Runs, with_quiet_nans
+from iotdb_cluster.columns.values import NUMBERS, TIME, Times, Values, blank, text_bytes_of
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.server.query.functions.runs import farthest
 from iotdb_cluster.server.query.functions.windows import Grid, Groups
-from iotdb_cluster.storage.columns.frames import Column, Points
-from iotdb_cluster.storage.columns.runs import PARTIALS, Positions, Runs, with_quiet_nans
-from iotdb_cluster.storage.columns.values import NUMBERS, TIME, Times, Values, blank, text_bytes_of
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
 

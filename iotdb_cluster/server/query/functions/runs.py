@@ -4,10 +4,10 @@ from collections.abc import Iterator
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import ranges
+from iotdb_cluster.columns.runs import Positions, Runs
+from iotdb_cluster.columns.values import Values
 from iotdb_cluster.server.query.functions.numbers import differ, is_nan
-from iotdb_cluster.storage.columns.frames import ranges
-from iotdb_cluster.storage.columns.runs import Positions, Runs
-from iotdb_cluster.storage.columns.values import Values
 
 _GATHERED_VALUES = 1 << 20
 """The approximate number of values that are copied at once. If runs overlap, a value is copied for each of them."""

@@ -2,14 +2,14 @@
 
 import numpy as np
 
+from iotdb_cluster.columns.runs import Positions, Runs
+from iotdb_cluster.columns.values import Values
 from iotdb_cluster.server.query.functions.numbers import is_nan, subtract
 from iotdb_cluster.server.query.functions.options import ExpressionRefused, choice, integer, option
 from iotdb_cluster.server.query.functions.runs import best_places, farthest
 from iotdb_cluster.server.query.functions.series_functions import Results, Series, check_overflow
 from iotdb_cluster.server.query.functions.windows import Grid, Groups, Windows
 from iotdb_cluster.sql.expressions import Call
-from iotdb_cluster.storage.columns.runs import Positions, Runs
-from iotdb_cluster.storage.columns.values import Values
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 MAX_OVERLAPPING_WINDOWS = 1_000_000

@@ -13,11 +13,11 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from iotdb_cluster.columns.values import NUMBERS
 from iotdb_cluster.server.query.functions import sampling, series_functions
 from iotdb_cluster.server.query.functions.cast import cast, cast_kind
 from iotdb_cluster.server.query.functions.options import ExpressionRefused, choice, flag, option
 from iotdb_cluster.sql.expressions import Call
-from iotdb_cluster.storage.columns.values import NUMBERS
 from iotdb_cluster.types.schema import STRING_TYPES, DataType
 
 Array = Any

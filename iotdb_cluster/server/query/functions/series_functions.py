@@ -7,11 +7,11 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Points
+from iotdb_cluster.columns.values import Values
 from iotdb_cluster.server.query.functions.numbers import differ, distances, is_nan, subtract
 from iotdb_cluster.server.query.functions.options import ExpressionRefused, integer
 from iotdb_cluster.sql.expressions import Call, text_of
-from iotdb_cluster.storage.columns.frames import Points
-from iotdb_cluster.storage.columns.values import Values
 
 Results = tuple[Values, Values]
 

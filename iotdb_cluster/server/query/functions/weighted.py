@@ -7,6 +7,7 @@ from enum import StrEnum
 from functools import lru_cache
 from typing import NamedTuple
 
+from iotdb_cluster.columns.values import CONVERTERS, Value
 from iotdb_cluster.server.query.functions.constants import date_number
 from iotdb_cluster.server.query.functions.evaluation import needs_all_rows
 from iotdb_cluster.server.query.functions.options import ExpressionRefused, check_options, choice, flag, option
@@ -14,7 +15,6 @@ from iotdb_cluster.server.query.functions.sql_types import NUMBERS, SqlType, kin
 from iotdb_cluster.sql.expressions import Call, Expression, MergedSeries, Path, merged_in, parts_of, paths_in, text_of
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.times import UNITS_NS, duration_of
-from iotdb_cluster.storage.columns.values import CONVERTERS, Value
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType, LogicalType
 

@@ -5,10 +5,10 @@ from itertools import pairwise
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.compact_ints import LazyTimes
-from iotdb_cluster.storage.columns.frames import ranges
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import TIME, Times
+from iotdb_cluster.columns.compact_ints import LazyTimes
+from iotdb_cluster.columns.frames import ranges
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import TIME, Times
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 

@@ -5,6 +5,8 @@ from contextlib import closing
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.mixed_numbers import IntegerRounded, in_common_type
 from iotdb_cluster.server.query.context import Guard
 from iotdb_cluster.server.query.functions.evaluation import Batch, Layout
 from iotdb_cluster.server.query.functions.evaluator import Evaluator, PartSize
@@ -14,8 +16,6 @@ from iotdb_cluster.server.query.functions.value_memory import ValueBudget
 from iotdb_cluster.server.query.operators.streams import Mapped, RowStream
 from iotdb_cluster.server.query.rows import CELL_BYTES, DataTypes, Rows, empty_rows
 from iotdb_cluster.sql.expressions import Expression, text_of
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.mixed_numbers import IntegerRounded, in_common_type
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import DataType
 

@@ -6,6 +6,9 @@ from functools import partial
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column, Points, ranges
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import CONVERTERS, NUMBERS, Times, Values
 from iotdb_cluster.server.query.context import Guard
 from iotdb_cluster.server.query.functions.constants import date_number
 from iotdb_cluster.server.query.functions.numbers import distances, subtract
@@ -14,9 +17,6 @@ from iotdb_cluster.server.query.rows import Rows, append_batch, concat_rows, emp
 from iotdb_cluster.server.query.selection import OutputColumn
 from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.tree import FillMethod, GapFill
-from iotdb_cluster.storage.columns.frames import Column, Points, ranges
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import CONVERTERS, NUMBERS, Times, Values
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType, LogicalType
 
 _FILLED_BY: dict[type, frozenset[DataType]] = {

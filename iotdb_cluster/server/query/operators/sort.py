@@ -9,10 +9,10 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 
+from iotdb_cluster.columns.frames import Column, Mask
 from iotdb_cluster.server.query.context import Guard
 from iotdb_cluster.server.query.operators.streams import Computed, RowStream
 from iotdb_cluster.server.query.rows import Rows, append_batch, concat_columns
-from iotdb_cluster.storage.columns.frames import Column, Mask
 
 _LEAST_SORTED = 4_096
 """The number of rows that are collected before a sort with a limit sorts them and drops the surplus.

@@ -11,6 +11,7 @@ from itertools import chain, groupby, islice, repeat
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.server.query.aggregate.aggregate_scan import aggregator_of
 from iotdb_cluster.server.query.aggregate.operators import (
     Feed,
@@ -45,7 +46,6 @@ from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.server.query.selection import BOUND_MATCHES
 from iotdb_cluster.sql.expressions import paths_in
 from iotdb_cluster.sql.tree import Grouping, TimeGroups, VariationGroups
-from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import DataType

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column, ranges
 from iotdb_cluster.server.query.context import BatchTooLarge
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.value_memory import ValueBudget
@@ -20,7 +21,6 @@ from iotdb_cluster.server.query.rows import Rows, concat_rows, empty_rows
 from iotdb_cluster.server.query.scan.devices import edge_times
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.whole_devices import SMALL_OFFER, Offers
-from iotdb_cluster.storage.columns.frames import Column, ranges
 from iotdb_cluster.types.devices import RowChoice, RowLimit
 
 

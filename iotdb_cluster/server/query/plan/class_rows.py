@@ -6,6 +6,8 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.runs import Positions, equal_numbers
+from iotdb_cluster.columns.values import Values
 from iotdb_cluster.server.query.context import Guard
 from iotdb_cluster.server.query.functions.evaluation import needs_all_rows
 from iotdb_cluster.server.query.functions.value_memory import ValueBudget
@@ -17,8 +19,6 @@ from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.scan_conditions import ScanCondition, scan_condition
 from iotdb_cluster.server.query.scan.whole_devices import read_whole_devices, rows_in
-from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
-from iotdb_cluster.storage.columns.values import Values
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.spans import Span
 

@@ -8,6 +8,8 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import Values, object_array
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.functions.calendar import Calendar
 from iotdb_cluster.server.query.functions.windows import BLOCK_CELLS, BLOCK_WINDOWS
@@ -16,8 +18,6 @@ from iotdb_cluster.server.query.scan.device_classes import DeviceClasses
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.slot_checks import owner_of
 from iotdb_cluster.sql.tree import Query, SortBy, TimeGroups, VariationGroups
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import Values, object_array
 from iotdb_cluster.types.identity import META_GROUP
 
 

@@ -5,6 +5,9 @@ from functools import partial
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.runs import Positions, equal_numbers
+from iotdb_cluster.columns.values import Values, text_bytes_of
 from iotdb_cluster.server.query.aggregate.aggregate_scan import class_aggregator
 from iotdb_cluster.server.query.aggregate.operators import aggregate_batch, results_of
 from iotdb_cluster.server.query.aggregate.scan_plan import Members
@@ -22,9 +25,6 @@ from iotdb_cluster.server.query.predicates import all_of, time_range
 from iotdb_cluster.server.query.rows import Rows, concat_columns
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.sql.tree import Grouping, TimeGroups
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
-from iotdb_cluster.storage.columns.values import Values, text_bytes_of
 
 
 class DeviceSource:

@@ -11,6 +11,7 @@ from functools import cached_property, partial
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan
 from iotdb_cluster.server.query.aggregate.aggregate_scan import class_aggregator
 from iotdb_cluster.server.query.aggregate.operators import Accumulators, Input, results_of, window_steps
@@ -34,7 +35,6 @@ from iotdb_cluster.server.query.scan.slot_checks import owner_of
 from iotdb_cluster.server.query.scan.whole_devices import Offers
 from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.sql.expressions import NULL, merged_in, text_of
-from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.paths import split_series
 

@@ -6,11 +6,11 @@ These are tested where the points are stored. `query/predicates.py` has the tran
 from collections.abc import Mapping
 from math import ceil, floor, inf, isnan
 
+from iotdb_cluster.columns.values import Value
 from iotdb_cluster.server.query.functions.evaluation import needs_all_rows
 from iotdb_cluster.server.query.predicates import AllOf, AnyOf, Never, Predicate, all_of, time_test, value_test
 from iotdb_cluster.sql.expressions import MIRRORED, OPPOSITE, Call, Constant, Expression, Path, Time
 from iotdb_cluster.sql.rules import Rules
-from iotdb_cluster.storage.columns.values import Value
 from iotdb_cluster.types.filters import CompareOp
 from iotdb_cluster.types.schema import DataType
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property, lru_cache
 from itertools import product
 
+from iotdb_cluster.columns.blocks import ColumnKey
 from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan, StoredCall
 from iotdb_cluster.server.query.aggregate.operators import Feed
 from iotdb_cluster.server.query.aggregate.select_last import LastSeries
@@ -44,7 +45,6 @@ from iotdb_cluster.sql.expressions import (
 )
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import Query
-from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.paths import series_path, split_series

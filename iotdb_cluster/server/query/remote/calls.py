@@ -4,11 +4,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from iotdb_cluster.columns.device_pages import DevicePage
+from iotdb_cluster.columns.series_table import SeriesTable
 from iotdb_cluster.server.query.predicates import Predicate
 from iotdb_cluster.server.query.refusal_log import Writer
 from iotdb_cluster.server.query.result_bytes import PackedRows
-from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints
 from iotdb_cluster.topology.hashing import SLOT_COUNT
 from iotdb_cluster.types.devices import DeviceScan

@@ -2,13 +2,13 @@
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ENDS
+from iotdb_cluster.columns.device_pages import DevicePage
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.series_table import SeriesTable
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.devices import decode_page, encode_page
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i32, read_all, text
-from iotdb_cluster.storage.columns.blocks import ENDS
-from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints
 from iotdb_cluster.types.schema import DataType
 

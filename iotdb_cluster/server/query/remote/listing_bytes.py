@@ -5,10 +5,10 @@ from enum import IntEnum
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ENDS
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i32, i64, read_all, text
 from iotdb_cluster.protocol.payloads.schemas import encode_schema, encode_schemas, read_schema, read_schemas
-from iotdb_cluster.storage.columns.blocks import ENDS
 from iotdb_cluster.storage.timeseries.schema.device_runs import DeviceRuns
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listed, Listing
 from iotdb_cluster.storage.timeseries.schema.tree import measurement_of

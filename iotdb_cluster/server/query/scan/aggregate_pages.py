@@ -22,6 +22,12 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows
+from iotdb_cluster.columns.device_pages import DevicePage
+from iotdb_cluster.columns.frames import Column, Mask, ranges
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.series_table import ROW, SeriesTable
+from iotdb_cluster.columns.values import Values, text_bytes_of
 from iotdb_cluster.server.query.functions.windows import Grid, Windows
 from iotdb_cluster.server.query.scan.aggregate_source import (
     END_VALUES,
@@ -45,12 +51,6 @@ from iotdb_cluster.server.query.scan.other_bands import parts_for_empty_windows,
 from iotdb_cluster.server.query.scan.part_aggregator import PartAggregator, RunTable
 from iotdb_cluster.server.query.scan.summaries.aggregator import SummaryAggregator
 from iotdb_cluster.server.query.scan.summaries.reader import SummaryReader
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
-from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.frames import Column, Mask, ranges
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.series_table import ROW, SeriesTable
-from iotdb_cluster.storage.columns.values import Values, text_bytes_of
 from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, LAST, WHOLE, between
 from iotdb_cluster.storage.timeseries.read.device_scan import DeviceScanner
 from iotdb_cluster.storage.timeseries.read.page_reader import (

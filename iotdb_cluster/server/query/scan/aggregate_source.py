@@ -8,9 +8,9 @@ from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
 from enum import StrEnum
 
+from iotdb_cluster.columns.blocks import ColumnKey
 from iotdb_cluster.server.query.scan.group_tables import partials_for
 from iotdb_cluster.server.query.scan.hourly import hours_have
-from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.types.devices import PartialFunction
 
 OF_NEWEST = frozenset({PartialFunction.MAX_TIME, PartialFunction.LAST})

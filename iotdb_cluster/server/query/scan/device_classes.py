@@ -8,14 +8,14 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
+from iotdb_cluster.columns.numbering import numbered
+from iotdb_cluster.columns.runs import Positions, equal_numbers
+from iotdb_cluster.columns.values import Values, object_array
 from iotdb_cluster.server.query.scan.device_kinds import TABLE_LEVEL, local_schema_stamp, tag_keys_of
 from iotdb_cluster.server.query.scan.device_matches import DeviceMatches, find_matches
 from iotdb_cluster.server.query.scan.devices import ReadGrants
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.sql.rules import Rules
-from iotdb_cluster.storage.columns.numbering import numbered
-from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
-from iotdb_cluster.storage.columns.values import Values, object_array
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.path_columns import depths_of, nodes_at
 from iotdb_cluster.types.paths import nodes_of, path_above

@@ -11,15 +11,15 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
+from iotdb_cluster.columns.device_pages import Devices
+from iotdb_cluster.columns.numbering import numbered, numbered_rows
+from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.pending import gather
 from iotdb_cluster.server.query.scan.devices import ReadGrants
 from iotdb_cluster.server.query.scan.listings import ListingReader
 from iotdb_cluster.server.query.scan.routes import Lookup, RouteFinder, Routes, parse_pattern
 from iotdb_cluster.server.query.scan.slot_checks import check_known, check_readable, databases_met, owner_of
-from iotdb_cluster.storage.columns.device_pages import Devices
-from iotdb_cluster.storage.columns.numbering import numbered, numbered_rows
-from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.types.devices import DeviceKind
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.path_columns import depths_of, paths_at

@@ -8,12 +8,12 @@ from itertools import compress, count
 import numpy as np
 
 from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.columns.numbering import numbered
 from iotdb_cluster.server.query.scan.devices import DeviceCursor
 from iotdb_cluster.server.query.scan.listings import ListingReader
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.slot_checks import owner_of
 from iotdb_cluster.server.query.selection import KnownSeries
-from iotdb_cluster.storage.columns.numbering import numbered
 from iotdb_cluster.storage.timeseries.schema.device_runs import Run
 from iotdb_cluster.storage.timeseries.schema.tree import schema_of
 from iotdb_cluster.types.devices import Aggregation, DeviceScan, RowChoice

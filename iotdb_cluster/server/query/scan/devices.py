@@ -11,17 +11,17 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.columns.device_pages import DevicePage
+from iotdb_cluster.columns.numbering import numbered
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.scan_progress import ScanProgress
+from iotdb_cluster.columns.values import TIME, Times
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.remote.calls import ScanRequest
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.slot_checks import check_held, check_known, check_readable
 from iotdb_cluster.server.query.scan.store_pages import page_of_store
-from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.numbering import numbered
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.scan_progress import ScanProgress
-from iotdb_cluster.storage.columns.values import TIME, Times
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, empty_page
 from iotdb_cluster.types.devices import DeviceScan, RowLimit
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache

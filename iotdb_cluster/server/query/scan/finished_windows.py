@@ -19,8 +19,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.device_pages import DevicePage, joined_pages
-from iotdb_cluster.storage.columns.values import Times, text_bytes_of
+from iotdb_cluster.columns.device_pages import DevicePage, joined_pages
+from iotdb_cluster.columns.values import Times, text_bytes_of
 from iotdb_cluster.storage.timeseries.read.database_reader import Dependency
 from iotdb_cluster.storage.timeseries.read.memory_digests import Digests
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, PageReader

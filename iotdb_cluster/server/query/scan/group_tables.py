@@ -7,12 +7,12 @@ from itertools import count, repeat
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.frames import Column, merged_times
+from iotdb_cluster.columns.runs import Positions, RunStatistics, with_quiet_nans
+from iotdb_cluster.columns.series_table import ROW
+from iotdb_cluster.columns.values import Values, blank, text_bytes_of
 from iotdb_cluster.server.query.scan.sparse_runs import ColumnRuns
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.frames import Column, merged_times
-from iotdb_cluster.storage.columns.runs import Positions, RunStatistics, with_quiet_nans
-from iotdb_cluster.storage.columns.series_table import ROW
-from iotdb_cluster.storage.columns.values import Values, blank, text_bytes_of
 from iotdb_cluster.types.devices import LOW_BITS, PartialFunction
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType

@@ -9,12 +9,12 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.frames import Mask, ranges
+from iotdb_cluster.columns.runs import Positions, Runs, RunStatistics
+from iotdb_cluster.columns.series_table import ROW
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.server.query.functions.windows import Grid
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.frames import Mask, ranges
-from iotdb_cluster.storage.columns.runs import Positions, Runs, RunStatistics
-from iotdb_cluster.storage.columns.series_table import ROW
-from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.storage.timeseries.parquet.hours import HOUR_PARTIALS
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
 from iotdb_cluster.types.schema import DataType

@@ -9,9 +9,9 @@ from collections.abc import Iterator, Sequence
 
 import numpy as np
 
+from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.server.query.functions.windows import Grid, Groups
 from iotdb_cluster.server.query.scan.group_tables import GroupTable
-from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.timeline import FileBatch

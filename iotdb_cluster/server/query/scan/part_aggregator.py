@@ -15,16 +15,16 @@ from typing import NamedTuple, Protocol
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.runs import PARTIALS, Positions, Runs, RunStatistics, joined_runs
+from iotdb_cluster.columns.series_table import ROW
+from iotdb_cluster.columns.sparse import SparseColumn
+from iotdb_cluster.columns.values import Times, text_bytes_of
 from iotdb_cluster.server.query.functions.windows import Grid
 from iotdb_cluster.server.query.scan.group_tables import GroupTables
 from iotdb_cluster.server.query.scan.hourly import hour_runs, hours_fit, hours_fit_cache, hours_have
 from iotdb_cluster.server.query.scan.sparse_runs import ColumnRuns, SparseRuns, WindowRows
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.frames import Column, Mask
-from iotdb_cluster.storage.columns.runs import PARTIALS, Positions, Runs, RunStatistics, joined_runs
-from iotdb_cluster.storage.columns.series_table import ROW
-from iotdb_cluster.storage.columns.sparse import SparseColumn
-from iotdb_cluster.storage.columns.values import Times, text_bytes_of
 from iotdb_cluster.storage.timeseries.parquet.reader import VALUE_BYTES
 from iotdb_cluster.storage.timeseries.read.chunks import (
     BEGIN,

@@ -7,11 +7,11 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ColumnKey
 from iotdb_cluster.server.query.operators.streams import Computed, Concat, RowStream, in_memory
 from iotdb_cluster.server.query.rows import Rows, empty_rows
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.whole_devices import Offers, read_whole_devices, rows_between
-from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.spans import Span
 

@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
+from iotdb_cluster.columns.blocks import ColumnKey
 from iotdb_cluster.server.query.predicates import (
     AllOf,
     AnyOf,
@@ -15,7 +16,6 @@ from iotdb_cluster.server.query.predicates import (
 from iotdb_cluster.server.query.scan.scan_conditions import conjuncts, scan_condition
 from iotdb_cluster.server.query.scan.scan_packing import packed
 from iotdb_cluster.server.query.selection import KnownSeries
-from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.timeseries.read.scan_columns import cells_of
 from iotdb_cluster.types.devices import SCAN_MAX_TESTS, Condition, DeviceScan, MeasurementTest, RowChoice
 from iotdb_cluster.types.identity import GroupId

@@ -16,6 +16,10 @@ from operator import attrgetter, itemgetter
 
 import numpy as np
 
+from iotdb_cluster.columns.coded_texts import text_lengths
+from iotdb_cluster.columns.device_pages import DevicePage
+from iotdb_cluster.columns.frames import Mask, merged_times
+from iotdb_cluster.columns.values import TIME, Times
 from iotdb_cluster.pending import gather
 from iotdb_cluster.server.query.operators.streams import RowStream, project
 from iotdb_cluster.server.query.predicates import Predicate
@@ -26,10 +30,6 @@ from iotdb_cluster.server.query.scan.row_plan import RowPlan, SharedScan
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.server.query.scan.whole_devices import rows_between
 from iotdb_cluster.server.query.selection import KnownSeries
-from iotdb_cluster.storage.columns.coded_texts import text_lengths
-from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.frames import Mask, merged_times
-from iotdb_cluster.storage.columns.values import TIME, Times
 from iotdb_cluster.types.devices import SCAN_MAX_DEVICES, SCAN_MAX_LIMIT, RowLimit
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType

@@ -1,7 +1,7 @@
 """Checks a scan of devices that a client or another node has sent."""
 
+from iotdb_cluster.columns.values import NUMBERS
 from iotdb_cluster.errors import ValueRefused
-from iotdb_cluster.storage.columns.values import NUMBERS
 from iotdb_cluster.types.devices import (
     SCAN_MAX_DEVICES,
     SCAN_MAX_PARTIALS,

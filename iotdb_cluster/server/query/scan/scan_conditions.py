@@ -5,9 +5,9 @@ from itertools import chain, product
 from math import prod
 from typing import NamedTuple
 
+from iotdb_cluster.columns.filters import time_bounds
 from iotdb_cluster.server.query.predicates import AllOf, Never, Predicate, TimeTest, ValueTest, tested_positions
 from iotdb_cluster.server.query.selection import KnownSeries
-from iotdb_cluster.storage.columns.filters import time_bounds
 from iotdb_cluster.types.devices import SCAN_MAX_TESTS, Condition, MeasurementTest
 from iotdb_cluster.types.filters import Compare, CompareOp
 from iotdb_cluster.types.paths import split_series

@@ -6,7 +6,7 @@ A page has every column of its scan for every device. So devices share a scan on
 from collections.abc import Iterator, Mapping, Sequence
 from math import inf
 
-from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.columns.blocks import ColumnKey
 
 _CELLS_PER_SERIES = 4
 _SPARE_CELLS = 1_024

@@ -5,13 +5,13 @@ from contextlib import closing
 from functools import partial
 
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.remote.calls import LastPointsRequest
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.slot_checks import check_held, slots_here
 from iotdb_cluster.server.query.selection import KnownSeries
-from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch
 from iotdb_cluster.storage.timeseries.settings import StoreSettings

@@ -10,10 +10,10 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.runs import Positions, Runs, RunStatistics, equal_numbers, joined_runs
-from iotdb_cluster.storage.columns.sparse import Cells
-from iotdb_cluster.storage.columns.values import Times, text_bytes_of
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.runs import Positions, Runs, RunStatistics, equal_numbers, joined_runs
+from iotdb_cluster.columns.sparse import Cells
+from iotdb_cluster.columns.values import Times, text_bytes_of
 from iotdb_cluster.storage.timeseries.parquet.reader import VALUE_BYTES
 from iotdb_cluster.storage.timeseries.read.chunks import Chunk
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader

@@ -8,10 +8,10 @@ from itertools import compress, count
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ENDS
+from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.errors import TypeChanged
 from iotdb_cluster.server.query.scan.aggregate_pages import aggregate_page
-from iotdb_cluster.storage.columns.blocks import ENDS
-from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, empty_page
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.devices import DeviceScan

@@ -6,15 +6,15 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.device_pages import DevicePage
+from iotdb_cluster.columns.frames import Column, ranges
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import text_bytes_of
+from iotdb_cluster.columns.widening import check_no_wider
 from iotdb_cluster.server.query.rows import Rows, empty_column
 from iotdb_cluster.server.query.scan.devices import scan_devices
 from iotdb_cluster.server.query.scan.routes import RouteFinder
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.frames import Column, ranges
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import text_bytes_of
-from iotdb_cluster.storage.columns.widening import check_no_wider
 from iotdb_cluster.types.devices import SCAN_MAX_DEVICES, DeviceScan
 from iotdb_cluster.types.widening import wider_types
 

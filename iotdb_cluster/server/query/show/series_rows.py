@@ -6,12 +6,12 @@ from collections.abc import Sequence
 import numpy as np
 
 from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.columns.frames import Column, ranges
+from iotdb_cluster.columns.values import TIME, object_array
 from iotdb_cluster.server.query.answer import column_of_cells
 from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.query.show.columns import Heading, Row
 from iotdb_cluster.sql.rules import Rules
-from iotdb_cluster.storage.columns.frames import Column, ranges
-from iotdb_cluster.storage.columns.values import TIME, object_array
 from iotdb_cluster.storage.timeseries.schema.listing import Listed
 from iotdb_cluster.storage.timeseries.schema.tree import schema_of
 from iotdb_cluster.types.hash_order import in_hash_order

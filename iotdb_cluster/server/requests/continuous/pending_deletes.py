@@ -12,10 +12,10 @@ from functools import cached_property
 import numpy as np
 
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.time_lists import bounds_of
+from iotdb_cluster.columns.values import TIME, Times
 from iotdb_cluster.sql.continuous import Schedule
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.time_lists import bounds_of
-from iotdb_cluster.storage.columns.values import TIME, Times
 from iotdb_cluster.types.listed_deletes import listed_items
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.precision import LEAST_TIME

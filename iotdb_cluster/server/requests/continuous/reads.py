@@ -9,6 +9,8 @@ from dataclasses import replace
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Points
+from iotdb_cluster.columns.values import Times, text_bytes_of
 from iotdb_cluster.server.query.aggregate.weighted import WeightedCall
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.functions.sql_types import SqlType
@@ -26,8 +28,6 @@ from iotdb_cluster.server.requests.into.targets import Copy
 from iotdb_cluster.sql.continuous import CreateContinuousQuery
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, Time, paths_in
 from iotdb_cluster.sql.tree import Item, Query, TimeGroups
-from iotdb_cluster.storage.columns.frames import Points
-from iotdb_cluster.storage.columns.values import Times, text_bytes_of
 from iotdb_cluster.types.devices import Aggregation, DeviceScan, Partial, PartialFunction, RowChoice
 from iotdb_cluster.types.paths import ROOT, WILDCARD, split_series
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW

@@ -16,12 +16,12 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import EVERY_DEVICE, ContinuousQuery
+from iotdb_cluster.columns.comparison import compare_series
+from iotdb_cluster.columns.frames import Mask, Points
+from iotdb_cluster.columns.values import TIME, Times
 from iotdb_cluster.server.requests.continuous.pending_deletes import DeletedWindows, PendingDeletes
 from iotdb_cluster.server.requests.into.targets import Copy
 from iotdb_cluster.sql.continuous import CreateContinuousQuery
-from iotdb_cluster.storage.columns.comparison import compare_series
-from iotdb_cluster.storage.columns.frames import Mask, Points
-from iotdb_cluster.storage.columns.values import TIME, Times
 from iotdb_cluster.types.spans import MarkedSpan
 
 NO_TIMES: Times = np.empty(0, TIME)

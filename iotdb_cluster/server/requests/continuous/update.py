@@ -30,6 +30,8 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query import EVERY_DEVIC
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import RunNotes
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
 from iotdb_cluster.cluster.metagroup.query_statements import statement_of
+from iotdb_cluster.columns.frames import Column, Points
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.errors import NoLeader, RequestError, StatusCode, TooManySeries, ValueRefused
 from iotdb_cluster.server.query.functions.aggregates import AGGREGATES
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
@@ -56,8 +58,6 @@ from iotdb_cluster.server.requests.into.select_into import RefusedPieces, Select
 from iotdb_cluster.server.requests.into.targets import Copy
 from iotdb_cluster.server.requests.lost_files import record_lost_files
 from iotdb_cluster.sql.expressions import Call, parts_of
-from iotdb_cluster.storage.columns.frames import Column, Points
-from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.span_lists import DeletedTimes, SpanList

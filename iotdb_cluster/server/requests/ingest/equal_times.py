@@ -10,12 +10,12 @@ from dataclasses import replace
 import numpy as np
 
 from iotdb_cluster.collisions.finding import Keys, find_collisions, repeated_keys, value_keys
+from iotdb_cluster.columns.blocks import ENDS, counts_of, rows_of
+from iotdb_cluster.columns.numbering import hashes_of
+from iotdb_cluster.columns.point_groups import point_groups
+from iotdb_cluster.columns.values import TIME
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.server.requests.sessions import Session
-from iotdb_cluster.storage.columns.blocks import ENDS, counts_of, rows_of
-from iotdb_cluster.storage.columns.numbering import hashes_of
-from iotdb_cluster.storage.columns.point_groups import point_groups
-from iotdb_cluster.storage.columns.values import TIME
 from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.client_kinds import ClientKind
 from iotdb_cluster.types.paths import series_path

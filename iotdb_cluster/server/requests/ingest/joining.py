@@ -14,11 +14,11 @@ from typing import NamedTuple
 from iotdb_cluster.clock import Clock, Deadline, RequestProgress
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.batching import ExpectedCallers
+from iotdb_cluster.columns.block_rows import kind_of
 from iotdb_cluster.errors import OutcomeUnknown
 from iotdb_cluster.pending import Pending, pause, while_advancing
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, Refusals, Refused, RowBlocks, merged, share_devices
 from iotdb_cluster.server.requests.ingest.parts import common_database, groups_of
-from iotdb_cluster.storage.columns.block_rows import kind_of
 from iotdb_cluster.types.identity import GroupId
 
 HOLD_MAX_MS = 250

@@ -13,15 +13,15 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from iotdb_cluster.columns.arrangement import ShapedRows, arranged
+from iotdb_cluster.columns.block_layouts import BlockLayout
+from iotdb_cluster.columns.block_rows import divided_by_device, merged_blocks
+from iotdb_cluster.columns.blocks import ENDS, Ends, counts_of
+from iotdb_cluster.columns.buffer_parts import joined_parts
+from iotdb_cluster.columns.shapes import Shapes
+from iotdb_cluster.columns.values import PACKED, TIME, Times, Values, native
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.sql.rules import Rules
-from iotdb_cluster.storage.columns.arrangement import ShapedRows, arranged
-from iotdb_cluster.storage.columns.block_layouts import BlockLayout
-from iotdb_cluster.storage.columns.block_rows import divided_by_device, merged_blocks
-from iotdb_cluster.storage.columns.blocks import ENDS, Ends, counts_of
-from iotdb_cluster.storage.columns.buffer_parts import joined_parts
-from iotdb_cluster.storage.columns.shapes import Shapes
-from iotdb_cluster.storage.columns.values import PACKED, TIME, Times, Values, native
 from iotdb_cluster.types.block import Block, Packed
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.paths import check_device, stored_nodes, stored_path

@@ -5,6 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from iotdb_cluster.columns.values import advice_for_text, rounding_error
 from iotdb_cluster.errors import MetadataRefused, RequestError
 from iotdb_cluster.server.query.functions.sql_types import SqlType, stored_as
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
@@ -12,7 +13,6 @@ from iotdb_cluster.server.requests.ingest.layout import RowColumn
 from iotdb_cluster.server.requests.ingest.typed_rows import TypedRow, column_for, packed_cells
 from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.statements import InsertRows
-from iotdb_cluster.storage.columns.values import advice_for_text, rounding_error
 from iotdb_cluster.types.dates.datetimes import date_number
 from iotdb_cluster.types.messages.overwrites import given_with_alias
 from iotdb_cluster.types.paths import check_device, series_path, split_series

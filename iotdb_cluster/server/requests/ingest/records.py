@@ -7,6 +7,10 @@ from typing import NamedTuple, cast
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ENDS
+from iotdb_cluster.columns.frames import ranges
+from iotdb_cluster.columns.shapes import Shapes
+from iotdb_cluster.columns.values import TIME
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.server.requests.ingest.layout import (
     PlacedBlock,
@@ -18,10 +22,6 @@ from iotdb_cluster.server.requests.ingest.layout import (
     RowNames,
     stored_device,
 )
-from iotdb_cluster.storage.columns.blocks import ENDS
-from iotdb_cluster.storage.columns.frames import ranges
-from iotdb_cluster.storage.columns.shapes import Shapes
-from iotdb_cluster.storage.columns.values import TIME
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.helpers.sizes import MIB

@@ -12,10 +12,10 @@ from operator import itemgetter
 
 import numpy as np
 
+from iotdb_cluster.columns.block_rows import chosen_cells, chosen_rows, row_ranges, rows_with_values
+from iotdb_cluster.columns.blocks import ENDS
+from iotdb_cluster.columns.cell_lists import CellArrays
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock
-from iotdb_cluster.storage.columns.block_rows import chosen_cells, chosen_rows, row_ranges, rows_with_values
-from iotdb_cluster.storage.columns.blocks import ENDS
-from iotdb_cluster.storage.columns.cell_lists import CellArrays
 from iotdb_cluster.types.block import Block, CellList, NumberColumns, Packed
 from iotdb_cluster.types.schema import WIDTH_BYTES
 

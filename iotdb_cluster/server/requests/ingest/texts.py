@@ -4,13 +4,13 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import cache, partial
 from typing import NamedTuple
 
+from iotdb_cluster.columns.values import Value, converted, rounding_error
 from iotdb_cluster.errors import MalformedInput, RequestError, ValueRefused, WrongType
 from iotdb_cluster.server.query.functions.sql_types import SqlType, stored_as
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.ingest.layout import Refusals, RowBlocks, RowColumn
 from iotdb_cluster.server.requests.ingest.records import repeated_measurement
 from iotdb_cluster.server.requests.ingest.typed_rows import TypedRow, blocks_of_typed_rows, column_for, packed_cells
-from iotdb_cluster.storage.columns.values import Value, converted, rounding_error
 from iotdb_cluster.types.dates.datetimes import date_number
 from iotdb_cluster.types.paths import series_path, stored_nodes, stored_path
 from iotdb_cluster.types.schema import DataType, LogicalType

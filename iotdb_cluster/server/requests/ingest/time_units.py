@@ -24,6 +24,10 @@ from itertools import pairwise
 import numpy as np
 from numpy.typing import DTypeLike
 
+from iotdb_cluster.columns.block_rows import chosen_rows, filled_cells
+from iotdb_cluster.columns.blocks import ENDS
+from iotdb_cluster.columns.mistaken_units import LEAST_SUSPECT, LIKELY_YEARS, recent_years, suspect_refusal
+from iotdb_cluster.columns.values import PACKED_TIME, TIME, Times
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.newest_times import newest_times
@@ -31,10 +35,6 @@ from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, Positions, RowBlocks
 from iotdb_cluster.server.requests.sessions import Session
 from iotdb_cluster.sql.rules import CURRENT
-from iotdb_cluster.storage.columns.block_rows import chosen_rows, filled_cells
-from iotdb_cluster.storage.columns.blocks import ENDS
-from iotdb_cluster.storage.columns.mistaken_units import LEAST_SUSPECT, LIKELY_YEARS, recent_years, suspect_refusal
-from iotdb_cluster.storage.columns.values import PACKED_TIME, TIME, Times
 from iotdb_cluster.types.block import Packed
 from iotdb_cluster.types.client_kinds import ELAPSED_TIMES, ClientKind
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache

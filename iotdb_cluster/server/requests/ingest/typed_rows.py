@@ -8,10 +8,10 @@ from typing import NamedTuple, cast
 
 import numpy as np
 
+from iotdb_cluster.columns.shapes import Shapes
+from iotdb_cluster.columns.values import PACKED, Value, array_of
 from iotdb_cluster.server.query.functions.sql_types import SqlType, stored_as
 from iotdb_cluster.server.requests.ingest.layout import RowBlocks, RowColumn, layout_of
-from iotdb_cluster.storage.columns.shapes import Shapes
-from iotdb_cluster.storage.columns.values import PACKED, Value, array_of
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType, properties_of
 from iotdb_cluster.types.write_rules import CURRENT_WRITES
 

@@ -4,6 +4,9 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 
+from iotdb_cluster.columns.comparison import PointComparison, compare_series
+from iotdb_cluster.columns.frames import Points
+from iotdb_cluster.columns.point_groups import counts_by_series
 from iotdb_cluster.server.query.answer import Answer, Cell, table_answer
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.plan.binder import Binder, StatementCache
@@ -25,9 +28,6 @@ from iotdb_cluster.sql.expressions import Call, Constant, Path, Time, paths_in
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.sql.tree import Item, Query
-from iotdb_cluster.storage.columns.comparison import PointComparison, compare_series
-from iotdb_cluster.storage.columns.frames import Points
-from iotdb_cluster.storage.columns.point_groups import counts_by_series
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.patterns import ANY_NODES

@@ -8,6 +8,11 @@ from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.runs import equal_numbers
+from iotdb_cluster.columns.sparse import CELLS_PER_POINT, Cells, SparseColumns
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.server.query.plan.scopes import BoundQuery
 from iotdb_cluster.server.query.predicates import all_of
 from iotdb_cluster.server.query.scan.devices import DeviceCursor
@@ -15,11 +20,6 @@ from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.scan_conditions import scan_condition
 from iotdb_cluster.server.requests.into.targets import Copy
 from iotdb_cluster.sql.expressions import Path
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.runs import equal_numbers
-from iotdb_cluster.storage.columns.sparse import CELLS_PER_POINT, Cells, SparseColumns
-from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.paths import series_path, split_series
 from iotdb_cluster.types.schema import DataType

@@ -7,6 +7,11 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows, block_of
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.point_groups import counts_by_series
+from iotdb_cluster.columns.sparse_rows import block_in_form_of
+from iotdb_cluster.columns.values import TIME, WIDER, Times
 from iotdb_cluster.errors import NO_EFFECT_CODES, OutcomeUnknown, RequestError
 from iotdb_cluster.server.query.answer import Answer, Cell, table_answer
 from iotdb_cluster.server.query.context import QueryContext
@@ -24,11 +29,6 @@ from iotdb_cluster.server.requests.into.targets import Copy, copies_of
 from iotdb_cluster.server.requests.permissions import INSERT_TIMESERIES, Permissions
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, block_of
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.point_groups import counts_by_series
-from iotdb_cluster.storage.columns.sparse_rows import block_in_form_of
-from iotdb_cluster.storage.columns.values import TIME, WIDER, Times
 from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.messages.wording import plural

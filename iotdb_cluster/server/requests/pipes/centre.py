@@ -16,6 +16,11 @@ from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAccepted
 from iotdb_cluster.cluster.metagroup.renames import Rename
 from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
+from iotdb_cluster.columns.expired_rows import count_expired_points
+from iotdb_cluster.columns.rearrangement import blocks_without_empty_cells
+from iotdb_cluster.columns.sparse import SparseColumns
+from iotdb_cluster.columns.sparse_rows import series_of_points
 from iotdb_cluster.errors import ChangeRunning, PathNotFound, TooManySeries
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.audit import audited
@@ -33,11 +38,6 @@ from iotdb_cluster.server.requests.widening import TypeChange, Widening
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.sql.statements import DeleteData
-from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
-from iotdb_cluster.storage.columns.expired_rows import count_expired_points
-from iotdb_cluster.storage.columns.rearrangement import blocks_without_empty_cells
-from iotdb_cluster.storage.columns.sparse import SparseColumns
-from iotdb_cluster.storage.columns.sparse_rows import series_of_points
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.patterns import BELOW

@@ -15,11 +15,11 @@ from iotdb_cluster.cluster.controllers.clocks.guarded_time import without_jumps_
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
 from iotdb_cluster.cluster.metagroup.expired_times import expiry_in, expiry_of
 from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows
+from iotdb_cluster.columns.checksums import digests_of
 from iotdb_cluster.server.query.scan.device_kinds import schema_versions
 from iotdb_cluster.server.query.scan.devices import PAGE_CELLS, DeviceCursor
 from iotdb_cluster.server.requests.pipes.call import PipeCall
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
-from iotdb_cluster.storage.columns.checksums import digests_of
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listed, Listing
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache

@@ -14,13 +14,13 @@ from iotdb_cluster.collisions.latest_values import LatestValues
 from iotdb_cluster.collisions.resolving import CLEAN, Collision, Rule, next_step, resolve
 from iotdb_cluster.collisions.sent_values import NO_TIME, ListedWrite, RowWrite
 from iotdb_cluster.collisions.stored_points import StoredPoints
+from iotdb_cluster.columns.blocks import ENDS, DeviceRows
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.server.query.scan.devices import DeviceCursor
 from iotdb_cluster.server.requests.permissions import READ_TIMESERIES
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.statements import AFTER_NOW, AT_NOW, InsertRows
-from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
 from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.devices import DeviceScan, RowChoice

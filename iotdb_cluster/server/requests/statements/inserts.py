@@ -3,6 +3,7 @@
 from collections.abc import Callable, Sequence
 
 from iotdb_cluster.cluster.replication.waiting import Outcome
+from iotdb_cluster.columns.values import may_not_fit
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.ingest.layout import RowBlocks, blocks_of_plans, with_exact_texts
@@ -13,7 +14,6 @@ from iotdb_cluster.server.requests.statements.insert_collisions import InsertCol
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.server.requests.writes import row_plan
 from iotdb_cluster.sql import statements as sql
-from iotdb_cluster.storage.columns.values import may_not_fit
 from iotdb_cluster.types.client_kinds import ClientKind
 from iotdb_cluster.types.plans import InsertPlan, PlanKind
 

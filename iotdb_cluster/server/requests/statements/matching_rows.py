@@ -12,6 +12,8 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.functions.evaluation import needs_all_rows
@@ -30,8 +32,6 @@ from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.sql.statements import DeleteByValue
 from iotdb_cluster.sql.tree import Item, Query
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.messages.wording import plural
 from iotdb_cluster.types.paths import series_path, split_series

@@ -7,6 +7,7 @@ import re
 from collections.abc import Callable, Sequence
 from datetime import UTC
 
+from iotdb_cluster.columns.mistaken_units import UNIT_WORDS, UNITS_NS, recent_years
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.doubts import DoubtfulStatement
 from iotdb_cluster.server.query.newest_times import newest_times
@@ -16,7 +17,6 @@ from iotdb_cluster.server.requests.statements.update_context import UpdateContex
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.slips import BareTime, doubt_about_minutes
 from iotdb_cluster.sql.statements import DeleteData, SetTtl
-from iotdb_cluster.storage.columns.mistaken_units import UNIT_WORDS, UNITS_NS, recent_years
 from iotdb_cluster.types.client_kinds import ClientKind
 from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.dates.time_zones import zone_of

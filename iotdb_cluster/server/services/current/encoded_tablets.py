@@ -14,9 +14,9 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
+from iotdb_cluster.columns.tablets import Tablet, split_columns
 from iotdb_cluster.errors import MalformedInput, Unsupported
 from iotdb_cluster.server.requests.ingest.records import TYPES
-from iotdb_cluster.storage.columns.tablets import Tablet, split_columns
 from iotdb_cluster.types.block import Packed
 from iotdb_cluster.types.schema import WIDTH_BYTES, Compression, DataType, Encoding
 from iotdb_cluster.types.write_limits import check_field_count

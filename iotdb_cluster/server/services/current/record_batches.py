@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.values import PACKED_TIME, TIME
 from iotdb_cluster.protocol.wire import structs_v3 as structs
 from iotdb_cluster.protocol.wire.binary_readers import NotCanonical
 from iotdb_cluster.protocol.wire.codec import Codec
@@ -18,7 +19,6 @@ from iotdb_cluster.protocol.wire.walk import Budget
 from iotdb_cluster.server.requests.ingest.layout import Positions, RowBlocks
 from iotdb_cluster.server.requests.ingest.records import typed_records
 from iotdb_cluster.server.services.row_names import LIST_HEAD, RowNamesReader
-from iotdb_cluster.storage.columns.values import PACKED_TIME, TIME
 
 _LENGTH = struct.Struct(">I")
 """The length of a record. It is read as unsigned, so that a negative length points beyond the end of the message."""

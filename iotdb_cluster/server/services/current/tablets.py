@@ -5,6 +5,10 @@ from contextlib import suppress
 
 import numpy as np
 
+from iotdb_cluster.columns.arrangement import OWN_TABLE_VALUES
+from iotdb_cluster.columns.block_rows import chosen_rows, kind_of, rows_with_values
+from iotdb_cluster.columns.rearrangement import rearranged
+from iotdb_cluster.columns.tablets import Tablet, block_values, number_block, split_columns
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.server.requests.ingest.layout import (
     PlacedBlock,
@@ -15,10 +19,6 @@ from iotdb_cluster.server.requests.ingest.layout import (
 )
 from iotdb_cluster.server.requests.ingest.records import TYPES, columns_of
 from iotdb_cluster.server.requests.permissions import INSERT_TIMESERIES, Permissions
-from iotdb_cluster.storage.columns.arrangement import OWN_TABLE_VALUES
-from iotdb_cluster.storage.columns.block_rows import chosen_rows, kind_of, rows_with_values
-from iotdb_cluster.storage.columns.rearrangement import rearranged
-from iotdb_cluster.storage.columns.tablets import Tablet, block_values, number_block, split_columns
 from iotdb_cluster.types.block import WIDE_NUMBERS, Block, BlockColumn
 from iotdb_cluster.types.paths import series_path, stored_nodes
 from iotdb_cluster.types.schema import DataType

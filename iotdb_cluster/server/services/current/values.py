@@ -7,13 +7,13 @@ import struct
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import PACKED_TIME
 from iotdb_cluster.errors import Unsupported
 from iotdb_cluster.protocol.wire import structs_v3 as structs
 from iotdb_cluster.server.query.answer import Answer
 from iotdb_cluster.server.query.result_bytes import packed_rows, packed_values
 from iotdb_cluster.server.query.rows import Rows
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.values import PACKED_TIME
 from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
 

@@ -10,6 +10,7 @@ from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.raft.events import CommitReported
 from iotdb_cluster.cluster.replication.runtime import unknown_group
 from iotdb_cluster.cluster.replication.waiting import NotLeader
+from iotdb_cluster.columns.values import Value
 from iotdb_cluster.errors import NoReplica, RequestError, SlotMoving, Unsupported
 from iotdb_cluster.protocol.payloads.batches import NO_MORE, encode_batch
 from iotdb_cluster.protocol.payloads.disputes import DisputeRequest
@@ -26,7 +27,6 @@ from iotdb_cluster.server.query.scan.slot_checks import check_held, slots_here
 from iotdb_cluster.server.services import convert
 from iotdb_cluster.server.services.convert import ordinal
 from iotdb_cluster.server.services.peers.raft import Caller, ClusterPorts, RaftService
-from iotdb_cluster.storage.columns.values import Value
 from iotdb_cluster.topology.hashing import SLOT_COUNT, slot_of
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.filters import CompareOp

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import asdict, replace
 from typing import Any, Protocol
 
+from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.errors import MalformedInput, SlotMoving
 from iotdb_cluster.protocol.payloads.backlogs import encode_database_changes, read_database_changes
 from iotdb_cluster.protocol.payloads.device_scans import decode_scan, encode_scan
@@ -36,7 +37,6 @@ from iotdb_cluster.server.services import convert
 from iotdb_cluster.server.services.convert import ordinal
 from iotdb_cluster.server.services.peers.calls import PeerCalls
 from iotdb_cluster.server.services.peers.raft import Caller
-from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints
 from iotdb_cluster.topology.hashing import SLOT_COUNT
 from iotdb_cluster.types.devices import DeviceScan, RowChoice

@@ -10,6 +10,7 @@ from functools import partial
 
 import numpy as np
 
+from iotdb_cluster.columns.values import TIME
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.protocol.wire.binary_readers import NotCanonical
@@ -23,7 +24,6 @@ from iotdb_cluster.server.services.convert import status
 from iotdb_cluster.server.services.part_messages import part_messages
 from iotdb_cluster.server.services.row_names import LIST_HEAD, RowNamesReader
 from iotdb_cluster.sql.tokens import has_doubled_quotes, with_single_quotes
-from iotdb_cluster.storage.columns.values import TIME
 
 _END = b"\0\0"
 _LENGTH_BYTES = 4

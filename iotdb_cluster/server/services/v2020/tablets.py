@@ -1,13 +1,13 @@
 """Writes the tablets of `insertBatch`, which must have the types of their series, or are refused as a whole."""
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.columns.block_rows import row_ranges
+from iotdb_cluster.columns.tablets import block_of_tablet, first_row_of
 from iotdb_cluster.errors import NO_EFFECT_CODES, OutcomeUnknown, RequestError, RowsNotWritten
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks
 from iotdb_cluster.server.requests.ingest.steps import STEP_COST, UNDIVIDED_STEPS, cost_of_cells, most_columns
 from iotdb_cluster.server.requests.writes import Writes
-from iotdb_cluster.storage.columns.block_rows import row_ranges
-from iotdb_cluster.storage.columns.tablets import block_of_tablet, first_row_of
 from iotdb_cluster.types.plans import TabletPlan
 from iotdb_cluster.types.schema import DataType
 

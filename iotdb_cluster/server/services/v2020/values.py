@@ -2,6 +2,8 @@
 
 from collections.abc import Sequence
 
+from iotdb_cluster.columns.cell_lists import CellArrays
+from iotdb_cluster.columns.tablets import Tablet, split_columns
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.blocks import count_columns
 from iotdb_cluster.protocol.payloads.plans import decode_plan
@@ -10,8 +12,6 @@ from iotdb_cluster.server.query.answer import Answer
 from iotdb_cluster.server.query.result_bytes import packed_column, packed_rows
 from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.services.convert import ordinal, status
-from iotdb_cluster.storage.columns.cell_lists import CellArrays
-from iotdb_cluster.storage.columns.tablets import Tablet, split_columns
 from iotdb_cluster.types.block import Block, CellList
 from iotdb_cluster.types.messages.wording import warning_text
 from iotdb_cluster.types.paths import stored_nodes

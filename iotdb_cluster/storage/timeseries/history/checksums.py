@@ -10,9 +10,9 @@ from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.widening import WideKeys, WidenedSeries
 from iotdb_cluster.errors import Corruption, FileDamaged
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.widening import WideKeys, WidenedSeries
 from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCache
 from iotdb_cluster.storage.timeseries.history.periods import Period, periods_of
 from iotdb_cluster.storage.timeseries.history.tested_files import TestedFiles, record_key

@@ -5,9 +5,9 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from itertools import product
 
+from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
+from iotdb_cluster.columns.widening import WidenedSeries
 from iotdb_cluster.errors import Corruption, FileDamaged, JobFailed
-from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
-from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.jobs.file_rows import (
     WideMerge,
     are_wide,

@@ -8,11 +8,11 @@ from itertools import count
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, joined
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.row_sizes import text_bytes
-from iotdb_cluster.storage.columns.series_table import ROW
-from iotdb_cluster.storage.columns.sparse import COLUMNS_MAX, SparseColumns, is_sparse
+from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows, joined
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.row_sizes import text_bytes
+from iotdb_cluster.columns.series_table import ROW
+from iotdb_cluster.columns.sparse import COLUMNS_MAX, SparseColumns, is_sparse
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, without_deleted
 from iotdb_cluster.storage.timeseries.parquet.file_form import rows_suit_sparse_form
 from iotdb_cluster.storage.timeseries.parquet.file_layout import Kind, select_devices, shares_of_file

@@ -16,10 +16,10 @@ import numpy as np
 import pyarrow as pa
 import structlog
 
+from iotdb_cluster.columns.arrow_arrays import column_from_arrow
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.errors import StartRefused
-from iotdb_cluster.storage.columns.arrow_arrays import column_from_arrow
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
-from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory, file_name
 from iotdb_cluster.storage.timeseries.jobs.leftovers import remove_leftovers
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent, move_prefix, staged_name

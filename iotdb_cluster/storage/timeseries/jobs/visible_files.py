@@ -15,10 +15,10 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.storage.columns.checksums import device_hashes, row_hashes, with_hashed_texts
-from iotdb_cluster.storage.columns.sparse import SparseColumns
-from iotdb_cluster.storage.columns.widening import WidenedSeries
+from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.checksums import device_hashes, row_hashes, with_hashed_texts
+from iotdb_cluster.columns.sparse import SparseColumns
+from iotdb_cluster.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.jobs.file_rows import row_group_reader
 from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion

@@ -7,8 +7,8 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.types.buckets import BUCKETS, Buckets, bucket_of
 from iotdb_cluster.types.helpers.name_caches import cache_of_names
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, split_series

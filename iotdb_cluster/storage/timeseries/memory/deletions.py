@@ -6,12 +6,12 @@ from functools import lru_cache
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.storage.columns.frames import Column, Mask
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.sparse import SparseColumns
-from iotdb_cluster.storage.columns.time_lists import are_listed, gaps_of
-from iotdb_cluster.storage.columns.values import TIME, Times
+from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.sparse import SparseColumns
+from iotdb_cluster.columns.time_lists import are_listed, gaps_of
+from iotdb_cluster.columns.values import TIME, Times
 from iotdb_cluster.storage.timeseries.memory.affected_devices import Target, affected_devices, fixed_nodes
 from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, split_series

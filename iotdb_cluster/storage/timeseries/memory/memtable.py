@@ -19,11 +19,11 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, NumberArrays
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.row_sizes import copied, has_texts
-from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns, cells_of, is_sparse
-from iotdb_cluster.storage.columns.values import (
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows, NumberArrays
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.row_sizes import copied, has_texts
+from iotdb_cluster.columns.sparse import Cells, SparseColumns, cells_of, is_sparse
+from iotdb_cluster.columns.values import (
     CONVERTERS,
     TIME,
     Times,

@@ -10,8 +10,8 @@ from itertools import count, filterfalse
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.storage.columns.numbering import Coded
-from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
+from iotdb_cluster.columns.numbering import Coded
+from iotdb_cluster.columns.sparse import Cells, SparseColumns
 
 SHARED_MAX_NAMES = 1 << 15
 """The most names in the common list. A longer one would take too long to sort, and would slow down small blocks."""

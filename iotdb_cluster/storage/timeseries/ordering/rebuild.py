@@ -13,8 +13,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
+from iotdb_cluster.columns.widening import NONE_WIDENED
 from iotdb_cluster.errors import FileDamaged
-from iotdb_cluster.storage.columns.widening import NONE_WIDENED
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob, CompactionTask
 from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice

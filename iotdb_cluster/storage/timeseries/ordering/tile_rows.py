@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
-from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.storage.columns.sparse import SparseColumns
-from iotdb_cluster.storage.columns.widening import WidenedSeries
+from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.sparse import SparseColumns
+from iotdb_cluster.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.jobs.file_rows import merge_suits_sparse_form, pieces_of, sparse_piece_rows
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.ordering.layout import TileShape, even_runs

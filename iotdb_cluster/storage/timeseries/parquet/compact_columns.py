@@ -7,9 +7,9 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.compact_ints import CompactInts, LazyTimes
-from iotdb_cluster.storage.columns.frames import COLUMN_BYTES, Column, Mask, Rows
-from iotdb_cluster.storage.columns.values import Times, Values
+from iotdb_cluster.columns.compact_ints import CompactInts, LazyTimes
+from iotdb_cluster.columns.frames import COLUMN_BYTES, Column, Mask, Rows
+from iotdb_cluster.columns.values import Times, Values
 from iotdb_cluster.storage.timeseries.parquet.decimals import Scaling, unscale
 
 

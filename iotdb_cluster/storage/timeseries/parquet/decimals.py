@@ -14,8 +14,8 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.storage.columns.frames import Column, Mask
-from iotdb_cluster.storage.columns.values import Values
+from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.values import Values
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
 
 Integers = NDArray[np.int64]

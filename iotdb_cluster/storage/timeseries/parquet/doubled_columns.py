@@ -12,10 +12,10 @@ from typing import Any
 import numpy as np
 import pyarrow as pa
 
+from iotdb_cluster.columns.arrow_arrays import ARROW, CELL_FIELDS
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.parquet_leaves import read_leaves
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.storage.columns.arrow_arrays import ARROW, CELL_FIELDS
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.parquet_leaves import read_leaves
 from iotdb_cluster.storage.timeseries.parquet.format import FIXED_COLUMNS, Fill, Signature
 from iotdb_cluster.types.schema import DataType
 

@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 
-from iotdb_cluster.storage.columns.blocks import DeviceRows, MergedOrder
-from iotdb_cluster.storage.columns.sparse import COLUMNS_MAX, SparseColumns, is_sparse
+from iotdb_cluster.columns.blocks import DeviceRows, MergedOrder
+from iotdb_cluster.columns.sparse import COLUMNS_MAX, SparseColumns, is_sparse
 
 SPARSE_GROUP_BYTES = 4 * 1024 * 1024
 """The memory of a row group of a sparse file: about 100,000 numbers. A reader of one series decodes them all."""

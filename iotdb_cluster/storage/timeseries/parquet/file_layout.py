@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, MergedOrder, NumberArrays, joined
-from iotdb_cluster.storage.columns.sparse import (
+from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows, MergedOrder, NumberArrays, joined
+from iotdb_cluster.columns.sparse import (
     CELLS_PER_POINT,
     COLUMNS_MAX,
     SparseColumns,

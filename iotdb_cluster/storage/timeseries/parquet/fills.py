@@ -6,9 +6,9 @@ whether all, some or none of these rows have a value there.
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.sparse import SparseColumns
+from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.sparse import SparseColumns
 from iotdb_cluster.storage.timeseries.parquet.format import Fill, Signature
 
 

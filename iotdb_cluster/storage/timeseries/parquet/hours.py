@@ -10,11 +10,11 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.runs import Positions, Runs, RunStatistics, joined_runs
+from iotdb_cluster.columns.values import NATIVE, Times, Values
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.runs import Positions, Runs, RunStatistics, joined_runs
-from iotdb_cluster.storage.columns.values import NATIVE, Times, Values
 from iotdb_cluster.storage.timeseries.parquet.decimals import (
     DECIMAL_TYPES,
     DIGITS_MAX,

@@ -18,8 +18,8 @@ from itertools import product
 from operator import attrgetter
 from typing import Any
 
+from iotdb_cluster.columns.widening import WideKeys, WidenedSeries, wide_keys
 from iotdb_cluster.errors import MalformedInput, RequestError, UnknownVersion
-from iotdb_cluster.storage.columns.widening import WideKeys, WidenedSeries, wide_keys
 from iotdb_cluster.storage.timeseries.changed_ranges import ChangedRanges
 from iotdb_cluster.storage.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.storage.timeseries.epochs import Epoch

@@ -11,8 +11,8 @@ from functools import cached_property
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.blocks import DeviceRows, joined
-from iotdb_cluster.storage.columns.row_sizes import copied, memory_bytes, text_bytes
+from iotdb_cluster.columns.blocks import DeviceRows, joined
+from iotdb_cluster.columns.row_sizes import copied, memory_bytes, text_bytes
 from iotdb_cluster.storage.timeseries.parquet.writer import row_groups, text_groups
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.spans import Span

@@ -10,8 +10,8 @@ from typing import Any, NamedTuple
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from iotdb_cluster.columns.parquet_leaves import leaf_batches
 from iotdb_cluster.errors import Corruption
-from iotdb_cluster.storage.columns.parquet_leaves import leaf_batches
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.storage.timeseries.parquet.format import STATISTICS_KEY
 from iotdb_cluster.types.disk import Disk

@@ -15,15 +15,15 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 from zlib_ng.zlib_ng import crc32
 
+from iotdb_cluster.columns.arrow_arrays import cells_from_arrow, column_from_arrow, field_from_arrow
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows, joined_column
+from iotdb_cluster.columns.compact_ints import CompactInts
+from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.parquet_leaves import read_leaves
+from iotdb_cluster.columns.runs import Positions, Runs, RunStatistics, equal_numbers
+from iotdb_cluster.columns.sparse import Cells, SparseColumns, concatenated_cells
+from iotdb_cluster.columns.values import NATIVE
 from iotdb_cluster.errors import Corruption, FileDamaged, MalformedInput, UnknownVersion
-from iotdb_cluster.storage.columns.arrow_arrays import cells_from_arrow, column_from_arrow, field_from_arrow
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, joined_column
-from iotdb_cluster.storage.columns.compact_ints import CompactInts
-from iotdb_cluster.storage.columns.frames import Column, Mask
-from iotdb_cluster.storage.columns.parquet_leaves import read_leaves
-from iotdb_cluster.storage.columns.runs import Positions, Runs, RunStatistics, equal_numbers
-from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns, concatenated_cells
-from iotdb_cluster.storage.columns.values import NATIVE
 from iotdb_cluster.storage.timeseries.parquet.compact_columns import CompactColumn, compact_decimals
 from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES, Scaling, unscale, with_plain
 from iotdb_cluster.storage.timeseries.parquet.doubled_columns import whole_signature

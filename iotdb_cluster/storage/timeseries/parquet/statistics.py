@@ -16,11 +16,11 @@ from collections.abc import Mapping, Sequence
 import numpy as np
 from numpy.typing import NDArray
 
+from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.runs import PARTIALS, Positions, Runs, RunStatistics
+from iotdb_cluster.columns.values import NATIVE
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.runs import PARTIALS, Positions, Runs, RunStatistics
-from iotdb_cluster.storage.columns.values import NATIVE
 from iotdb_cluster.storage.timeseries.parquet.format import Signature
 from iotdb_cluster.types.schema import DataType
 

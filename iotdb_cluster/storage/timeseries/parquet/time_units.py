@@ -9,7 +9,7 @@ import math
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.storage.timeseries.parquet.decimals import sample_places
 from iotdb_cluster.types.precision import Precision
 

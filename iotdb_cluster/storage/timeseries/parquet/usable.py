@@ -15,8 +15,8 @@ from itertools import pairwise
 import numpy as np
 import pyarrow as pa
 
+from iotdb_cluster.columns.blocks import DeviceRows
 from iotdb_cluster.errors import Corruption, FileDamaged, MalformedInput
-from iotdb_cluster.storage.columns.blocks import DeviceRows
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.storage.timeseries.parquet.fills import fill_patterns, points_of
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex, Fill

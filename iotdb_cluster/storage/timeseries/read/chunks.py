@@ -14,13 +14,13 @@ from typing import Literal, NamedTuple, Protocol
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
-from iotdb_cluster.storage.columns.compact_ints import CompactInts, LazyTimes
-from iotdb_cluster.storage.columns.frames import Column, Mask, ranges
-from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
-from iotdb_cluster.storage.columns.sparse import SparseColumns
-from iotdb_cluster.storage.columns.values import TIME, Times, Values, blank, native
-from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WidenedSeries
+from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
+from iotdb_cluster.columns.compact_ints import CompactInts, LazyTimes
+from iotdb_cluster.columns.frames import Column, Mask, ranges
+from iotdb_cluster.columns.runs import Positions, RunStatistics
+from iotdb_cluster.columns.sparse import SparseColumns
+from iotdb_cluster.columns.values import TIME, Times, Values, blank, native
+from iotdb_cluster.columns.widening import NONE_WIDENED, WidenedSeries
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock
 from iotdb_cluster.storage.timeseries.parquet.compact_columns import lazy_times
 from iotdb_cluster.storage.timeseries.parquet.format import FIXED_COLUMNS, Fill

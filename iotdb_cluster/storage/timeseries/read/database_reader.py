@@ -25,11 +25,11 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, joined
-from iotdb_cluster.storage.columns.frames import Mask, ranges
-from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
-from iotdb_cluster.storage.columns.series_table import ROW, SeriesTable
-from iotdb_cluster.storage.columns.values import TIME, Times
+from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows, joined
+from iotdb_cluster.columns.frames import Mask, ranges
+from iotdb_cluster.columns.runs import Positions, equal_numbers
+from iotdb_cluster.columns.series_table import ROW, SeriesTable
+from iotdb_cluster.columns.values import TIME, Times
 from iotdb_cluster.storage.timeseries.memory.deletions import without_deleted
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile

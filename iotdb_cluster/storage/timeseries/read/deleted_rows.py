@@ -8,9 +8,9 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.storage.columns.frames import ranges
-from iotdb_cluster.storage.columns.time_lists import bounds_of
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.frames import ranges
+from iotdb_cluster.columns.time_lists import bounds_of
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.storage.timeseries.memory.affected_devices import affected_devices
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, concerns, leaves_times
 from iotdb_cluster.storage.timeseries.parquet.file_facts import NO_DELETED_ROWS, DeletedRows, facts_of

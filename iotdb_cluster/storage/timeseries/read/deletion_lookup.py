@@ -12,10 +12,10 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.frames import Mask, ranges
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.time_lists import bounds_of
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.frames import Mask, ranges
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.time_lists import bounds_of
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.storage.timeseries.memory.affected_devices import Target, affected_devices
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.read.chunks import DEVICE, FIRST, LAST, NO_PARTS, Source, searched

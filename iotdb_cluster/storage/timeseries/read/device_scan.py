@@ -9,13 +9,13 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey
+from iotdb_cluster.columns.device_pages import DevicePage
+from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.series_table import ROW
+from iotdb_cluster.columns.values import Values, blank
 from iotdb_cluster.errors import SlotMoving
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey
-from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.frames import Column, Mask
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.series_table import ROW
-from iotdb_cluster.storage.columns.values import Values, blank
 from iotdb_cluster.storage.timeseries.read.chunks import DEVICE, FIRST, LAST, between
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.edge_rows import with_edge_rows

@@ -8,10 +8,10 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
-from iotdb_cluster.storage.columns.frames import Column, Mask
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import blank
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows
+from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import blank
 from iotdb_cluster.storage.timeseries.read.chunks import DEVICE, FIRST, LAST, NUMBER, FileSource
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.types.schema import DataType

@@ -10,11 +10,11 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.frames import Column, Mask, Rows, ranges
-from iotdb_cluster.storage.columns.runs import Positions, Runs, RunStatistics, equal_numbers
-from iotdb_cluster.storage.columns.series_table import ROW, SeriesTable
-from iotdb_cluster.storage.columns.values import TIME, Values, blank, text_bytes_of
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.frames import Column, Mask, Rows, ranges
+from iotdb_cluster.columns.runs import Positions, Runs, RunStatistics, equal_numbers
+from iotdb_cluster.columns.series_table import ROW, SeriesTable
+from iotdb_cluster.columns.values import TIME, Values, blank, text_bytes_of
 from iotdb_cluster.storage.timeseries.read.chunks import (
     BEGIN,
     DEVICE,

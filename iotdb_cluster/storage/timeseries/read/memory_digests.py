@@ -12,10 +12,10 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.sparse import SparseColumns
-from iotdb_cluster.storage.columns.values import TIME, Times, Values, native
+from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.sparse import SparseColumns
+from iotdb_cluster.columns.values import TIME, Times, Values, native
 from iotdb_cluster.types.schema import DataType
 
 Digests = NDArray[np.uint64]

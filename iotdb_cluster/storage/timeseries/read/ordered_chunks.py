@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterator, Sequence
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey
-from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.frames import ranges
-from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey
+from iotdb_cluster.columns.device_pages import DevicePage
+from iotdb_cluster.columns.frames import ranges
+from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, LAST, NO_PARTS, SOURCE, WHOLE
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.timeline import FileBatch

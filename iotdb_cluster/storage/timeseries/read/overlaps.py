@@ -8,8 +8,8 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.frames import Mask, ranges
-from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
+from iotdb_cluster.columns.frames import Mask, ranges
+from iotdb_cluster.columns.runs import Positions, equal_numbers
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.read.chunks import DEVICE, FIRST, LAST, SOURCE, searched
 

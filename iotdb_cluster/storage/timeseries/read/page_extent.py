@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.series_table import SeriesTable
+from iotdb_cluster.columns.series_table import SeriesTable
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, DEVICE, END, FileSource
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, PageReader

@@ -11,14 +11,14 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey
-from iotdb_cluster.storage.columns.coded_texts import text_lengths
-from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.frames import Column, Mask, ranges
-from iotdb_cluster.storage.columns.page_texts import TextCollector
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.series_table import SeriesTable
-from iotdb_cluster.storage.columns.values import TIME, Times, blank
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey
+from iotdb_cluster.columns.coded_texts import text_lengths
+from iotdb_cluster.columns.device_pages import DevicePage
+from iotdb_cluster.columns.frames import Column, Mask, ranges
+from iotdb_cluster.columns.page_texts import TextCollector
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.series_table import SeriesTable
+from iotdb_cluster.columns.values import TIME, Times, blank
 from iotdb_cluster.storage.timeseries.read.chunks import (
     BEGIN,
     CHUNK,

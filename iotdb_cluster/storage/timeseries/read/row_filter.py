@@ -14,11 +14,11 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.filters import compare_column, may_compare
-from iotdb_cluster.storage.columns.frames import Column, Mask
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import NUMBERS, Values
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.filters import compare_column, may_compare
+from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import NUMBERS, Values
 from iotdb_cluster.storage.timeseries.read.chunks import (
     BEGIN,
     CHUNK,

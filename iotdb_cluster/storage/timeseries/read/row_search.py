@@ -8,10 +8,10 @@ from functools import partial
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.frames import Mask, ranges
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.series_table import SeriesTable
-from iotdb_cluster.storage.columns.values import TIME, Times
+from iotdb_cluster.columns.frames import Mask, ranges
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.series_table import SeriesTable
+from iotdb_cluster.columns.values import TIME, Times
 from iotdb_cluster.storage.timeseries.read.chunks import (
     BEGIN,
     DEVICE,

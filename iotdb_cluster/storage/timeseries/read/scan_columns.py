@@ -9,10 +9,10 @@ from itertools import chain
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.frames import ranges
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.series_table import SeriesTable
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.frames import ranges
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.series_table import SeriesTable
 from iotdb_cluster.storage.timeseries.read.row_filter import RowFilter
 from iotdb_cluster.storage.timeseries.read.visible_cells import RowRule
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.filters import fulfilled, time_bounds
-from iotdb_cluster.storage.columns.frames import Points
-from iotdb_cluster.storage.columns.values import TIME, Times, Values
+from iotdb_cluster.columns.filters import fulfilled, time_bounds
+from iotdb_cluster.columns.frames import Points
+from iotdb_cluster.columns.values import TIME, Times, Values
 from iotdb_cluster.storage.timeseries.read.device_scan import DeviceScanner
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.types.devices import SCAN_MAX_TESTS, Condition, DeviceScan, MeasurementTest, RowChoice

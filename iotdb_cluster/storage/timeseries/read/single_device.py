@@ -9,11 +9,11 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey
-from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.frames import Column, merged_times
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey
+from iotdb_cluster.columns.device_pages import DevicePage
+from iotdb_cluster.columns.frames import Column, merged_times
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, END, FIRST, LAST, WHOLE, Chunk
 from iotdb_cluster.storage.timeseries.read.page_reader import PageBuilder, PageLimits, PageReader, empty_page
 from iotdb_cluster.storage.timeseries.read.visible_cells import visible_columns

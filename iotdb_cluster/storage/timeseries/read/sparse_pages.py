@@ -12,12 +12,12 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.blocks import ENDS
-from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.frames import Mask, last_of_equal, ranges
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.sparse import CELLS_PER_POINT, Cells, SparseColumns, concatenated_cells, is_sparse
-from iotdb_cluster.storage.columns.values import TIME, Times, blank
+from iotdb_cluster.columns.blocks import ENDS
+from iotdb_cluster.columns.device_pages import DevicePage
+from iotdb_cluster.columns.frames import Mask, last_of_equal, ranges
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.sparse import CELLS_PER_POINT, Cells, SparseColumns, concatenated_cells, is_sparse
+from iotdb_cluster.columns.values import TIME, Times, blank
 from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, LAST, Chunk, between
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, PageReader, Position
 from iotdb_cluster.storage.timeseries.read.visible_points import VisiblePoints

@@ -9,9 +9,9 @@ from collections.abc import Callable
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.frames import Mask, ranges
-from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.frames import Mask, ranges
+from iotdb_cluster.columns.runs import Positions, equal_numbers
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, LAST, NO_PARTS, SOURCE, Chunk
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader, part_keys
 from iotdb_cluster.storage.timeseries.read.overlaps import Overlaps, by_device

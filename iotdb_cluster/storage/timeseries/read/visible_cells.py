@@ -6,9 +6,9 @@ from functools import cached_property
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.frames import Column, Mask
-from iotdb_cluster.storage.columns.series_table import ROW
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.series_table import ROW
 from iotdb_cluster.storage.timeseries.read.chunks import Chunk
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 

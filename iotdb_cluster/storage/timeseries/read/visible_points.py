@@ -10,10 +10,10 @@ from itertools import repeat
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.frames import Mask, ranges
-from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns, concatenated_cells
-from iotdb_cluster.storage.columns.values import native
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.frames import Mask, ranges
+from iotdb_cluster.columns.sparse import Cells, SparseColumns, concatenated_cells
+from iotdb_cluster.columns.values import native
 from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, END, Chunk
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.types.paths import WILDCARD

@@ -5,12 +5,12 @@ from dataclasses import replace
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
-from iotdb_cluster.storage.columns.sparse import SparseColumns
-from iotdb_cluster.storage.columns.values import native
-from iotdb_cluster.storage.columns.widening import WideKeys
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.runs import Positions, RunStatistics
+from iotdb_cluster.columns.sparse import SparseColumns
+from iotdb_cluster.columns.values import native
+from iotdb_cluster.columns.widening import WideKeys
 from iotdb_cluster.storage.timeseries.parquet.format import FIXED_COLUMNS, FileIndex
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader

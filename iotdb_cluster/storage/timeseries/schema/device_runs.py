@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.numbering import numbered
-from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.columns.numbering import numbered
+from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.storage.timeseries.schema.template_matches import CACHED_TEMPLATES, TemplateMatches
 from iotdb_cluster.storage.timeseries.schema.templates import Template
 from iotdb_cluster.storage.timeseries.schema.tree import Device, SchemaTree

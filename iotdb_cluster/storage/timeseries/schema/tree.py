@@ -17,6 +17,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from iotdb_cluster.columns.widening import NONE_WIDENED, WideKeys, WidenedSeries, wide_keys
 from iotdb_cluster.errors import (
     BelowSeries,
     MetadataRefused,
@@ -25,7 +26,6 @@ from iotdb_cluster.errors import (
     RequestError,
     StorageGroupUnknown,
 )
-from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WideKeys, WidenedSeries, wide_keys
 from iotdb_cluster.storage.timeseries.schema.branches import NO_BRANCH, Branch
 from iotdb_cluster.storage.timeseries.schema.sizes import branch_bytes, device_bytes
 from iotdb_cluster.storage.timeseries.schema.templates import NO_MEASUREMENTS, Template, TemplateChange, Templates

@@ -9,9 +9,9 @@ from collections.abc import Iterator, Mapping
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.widening import are_rounded
 from iotdb_cluster.errors import ChangeRunning
-from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.storage.columns.widening import are_rounded
 from iotdb_cluster.types.plans import WidenPlan, WidenStep
 from iotdb_cluster.types.schema import DataType, Measurement
 from iotdb_cluster.types.widening import can_widen, may_round, watch_of, widened_to, with_watch

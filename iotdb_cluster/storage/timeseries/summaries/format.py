@@ -16,10 +16,10 @@ from typing import NamedTuple
 import numpy as np
 from zlib_ng.zlib_ng import crc32
 
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.runs import Positions, RunStatistics
+from iotdb_cluster.columns.values import Values
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
-from iotdb_cluster.storage.columns.values import Values
 from iotdb_cluster.storage.timeseries.parquet.hours import HOUR_PARTIALS
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.packed_arrays import PackedArrays, pack

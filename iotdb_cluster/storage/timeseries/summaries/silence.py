@@ -10,11 +10,11 @@ from contextlib import suppress
 from operator import attrgetter
 from typing import NamedTuple
 
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
-from iotdb_cluster.storage.columns.series_table import SeriesTable
-from iotdb_cluster.storage.columns.values import NATIVE, Values
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.runs import Positions, RunStatistics
+from iotdb_cluster.columns.series_table import SeriesTable
+from iotdb_cluster.columns.values import NATIVE, Values
 from iotdb_cluster.storage.timeseries.summaries.format import as_values, digest_of
 from iotdb_cluster.storage.timeseries.summaries.summary import Summary, SummaryUnusable
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache

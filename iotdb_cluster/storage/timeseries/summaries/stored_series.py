@@ -12,11 +12,11 @@ from operator import itemgetter
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.frames import ranges
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.series_table import SeriesTable
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.frames import ranges
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.timeseries.parquet.packed_arrays import PackedArrays, pack
 from iotdb_cluster.types.schema import DataType
 

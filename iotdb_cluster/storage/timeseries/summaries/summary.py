@@ -5,9 +5,9 @@ from contextlib import contextmanager
 
 import numpy as np
 
+from iotdb_cluster.columns.runs import Positions, RunStatistics, joined_runs
+from iotdb_cluster.columns.values import DECIMALS
 from iotdb_cluster.errors import Corruption, MalformedInput
-from iotdb_cluster.storage.columns.runs import Positions, RunStatistics, joined_runs
-from iotdb_cluster.storage.columns.values import DECIMALS
 from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
 from iotdb_cluster.storage.timeseries.summaries.format import (
     HEAD_BYTES,

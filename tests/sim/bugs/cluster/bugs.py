@@ -20,9 +20,9 @@ from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.cluster.replication.raft_member import RaftMember
 from iotdb_cluster.cluster.replication.runtime import Runtime
 from iotdb_cluster.cluster.replication.waiting import NotLeader, Outcome, ProposalBatch, WaitingProposals
+from iotdb_cluster.columns.blocks import DeviceRows, MergedOrder
 from iotdb_cluster.errors import OutcomeUnknown
 from iotdb_cluster.server.query.scan.local_members import LocalMembers
-from iotdb_cluster.storage.columns.blocks import DeviceRows, MergedOrder
 from iotdb_cluster.storage.logstore.journal import Journal
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
 from iotdb_cluster.storage.timeseries.jobs.flush import FlushJob

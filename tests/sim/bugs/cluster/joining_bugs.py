@@ -2,10 +2,10 @@
 
 import numpy as np
 
+from iotdb_cluster.columns.block_rows import chosen_rows, merged_blocks
+from iotdb_cluster.columns.blocks import ENDS
 from iotdb_cluster.server.requests.ingest import joining, layout
 from iotdb_cluster.server.requests.ingest.joining import errors_by_request
-from iotdb_cluster.storage.columns.block_rows import chosen_rows, merged_blocks
-from iotdb_cluster.storage.columns.blocks import ENDS
 from tests.sim.bugs.group.bugs import Bug
 
 

@@ -10,11 +10,11 @@ import pytest
 
 from iotdb_cluster.cluster.controllers.moves.controller import MoveController
 from iotdb_cluster.cluster.controllers.retention.continuous_queries import ContinuousQueryController
+from iotdb_cluster.columns.blocks import DeviceRows, block_of
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.protocol.payloads.moves import MetaStep
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks
-from iotdb_cluster.storage.columns.blocks import DeviceRows, block_of
-from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.topology import placement
 from iotdb_cluster.topology.hashing import slot_of

@@ -14,9 +14,9 @@ from iotdb_cluster.cluster.metagroup.derived import pipes
 from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import Resync
 from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
+from iotdb_cluster.columns.time_lists import grouped
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.requests.pipes import centre, edge
-from iotdb_cluster.storage.columns.time_lists import grouped
 from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.pipes import PipeRefused
 from iotdb_cluster.types.span_lists import DeletedTimes, SpanList

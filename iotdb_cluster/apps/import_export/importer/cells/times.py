@@ -29,8 +29,8 @@ from iotdb_cluster.client.encoding.time_texts import cast_in_zone
 from iotdb_cluster.client.tables.arrow import is_local
 from iotdb_cluster.client.tables.local_times import RepeatedHours, utc_times
 from iotdb_cluster.client.tables.time_columns import times_of
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.types.dates.datetimes import from_datetime
 from iotdb_cluster.types.precision import Precision
 

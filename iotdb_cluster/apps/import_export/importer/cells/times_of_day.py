@@ -8,7 +8,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from iotdb_cluster.apps.import_export.importer.cells.dates import local_times, moments_of
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.types.precision import Precision
 
 _DAY_MS = Precision.MS.per_day

@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.client.encoding.time_texts import cast_in_zone
 from iotdb_cluster.client.tables.missing_values import nan_as_gaps
-from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.columns.frames import Mask
 
 type Kinds = NDArray[np.uint64]
 

@@ -19,11 +19,11 @@ from iotdb_cluster.apps.import_export.importer.rounding import are_rounded_by_fl
 from iotdb_cluster.apps.import_export.importer.series_types import type_change
 from iotdb_cluster.apps.line_protocol.values import add_reason
 from iotdb_cluster.collisions.finding import fingerprints
+from iotdb_cluster.columns.arrow_arrays import ARROW
+from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.values import DECIMALS, NATIVE, NUMBERS, fitting, object_array
+from iotdb_cluster.columns.widening import are_rounded
 from iotdb_cluster.sql.names import path_text
-from iotdb_cluster.storage.columns.arrow_arrays import ARROW
-from iotdb_cluster.storage.columns.frames import Column, Mask
-from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, NUMBERS, fitting, object_array
-from iotdb_cluster.storage.columns.widening import are_rounded
 from iotdb_cluster.types.paths import name_of
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType

@@ -12,10 +12,10 @@ from iotdb_cluster.apps.import_export.importer.layout import STORED_AS
 from iotdb_cluster.apps.import_export.importer.points import Names
 from iotdb_cluster.apps.line_protocol.parser import head_of
 from iotdb_cluster.client.tables.mixed_rows import Field, MixedRows
-from iotdb_cluster.storage.columns.blocks import Positions
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.numbering import Coded
-from iotdb_cluster.storage.columns.widening import are_rounded
+from iotdb_cluster.columns.blocks import Positions
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.numbering import Coded
+from iotdb_cluster.columns.widening import are_rounded
 from iotdb_cluster.types.paths import name_of, series_path
 from iotdb_cluster.types.schema import DataType, LogicalType, properties_of
 

@@ -20,10 +20,10 @@ from iotdb_cluster.apps.line_protocol.writer import LineWriter, Outcome, check_p
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.collisions.suspect_times import SuspectTimes
-from iotdb_cluster.storage.columns.frames import Mask, ranges
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.shapes import Shapes
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.frames import Mask, ranges
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.shapes import Shapes
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.types.paths import name_of
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType

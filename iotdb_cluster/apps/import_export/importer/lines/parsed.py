@@ -10,8 +10,8 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.values import Times
 
 _NUMBERS = pa.list_(pa.int64())
 _SCHEMA = pa.schema(

@@ -10,7 +10,7 @@ from iotdb_cluster.apps.import_export.importer.lines.fields import LineFields
 from iotdb_cluster.apps.import_export.importer.lines.parsed import Cells
 from iotdb_cluster.apps.line_protocol.parser import PRECISIONS, guessed_units_ns
 from iotdb_cluster.apps.line_protocol.recordings import Lines, Recordings
-from iotdb_cluster.storage.columns.mistaken_units import recent_in_coarser_units
+from iotdb_cluster.columns.mistaken_units import recent_in_coarser_units
 
 AUTO = "auto"
 _NS_MAX = 2**63 - 1

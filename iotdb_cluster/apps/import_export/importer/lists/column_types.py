@@ -27,8 +27,8 @@ from iotdb_cluster.apps.import_export.importer.cells.values import Reading, cell
 from iotdb_cluster.apps.import_export.importer.layout import Layout, shown, types_option
 from iotdb_cluster.apps.import_export.importer.series_types import decimal_mark, type_for, unit_count
 from iotdb_cluster.client.tables.local_times import utc_times
+from iotdb_cluster.columns.frames import Mask
 from iotdb_cluster.errors import ValueRefused
-from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.relations import DECIMAL_MAX_DIGITS

@@ -15,7 +15,7 @@ import pyarrow.compute as pc
 import pyarrow.parquet
 
 from iotdb_cluster.apps.import_export.importer.sources.csv_table import RECORD_MAX_BYTES
-from iotdb_cluster.storage.columns.parquet_leaves import leaf_batches, leaf_paths
+from iotdb_cluster.columns.parquet_leaves import leaf_batches, leaf_paths
 
 READ_BYTES = 1024 * 1024
 """Columns are read in pieces of this size, because row groups may be large."""

@@ -17,9 +17,9 @@ from iotdb_cluster.apps.import_export.importer.layout import STORED_AS, Layout, 
 from iotdb_cluster.apps.import_export.importer.sources.parquet_table import ParquetTable
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, ignore_row
 from iotdb_cluster.client.encoding.pages import plain_floats
+from iotdb_cluster.columns.arrow_arrays import ARROW
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.names import path_text
-from iotdb_cluster.storage.columns.arrow_arrays import ARROW
 from iotdb_cluster.types.paths import name_of, stored_node
 from iotdb_cluster.types.series_footer import MEASUREMENT, TAG
 

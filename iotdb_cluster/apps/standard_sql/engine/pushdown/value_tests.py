@@ -15,7 +15,7 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import column_i
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import Field, Table
 from iotdb_cluster.apps.standard_sql.engine.templates import cast, without_parentheses
-from iotdb_cluster.storage.columns.mixed_numbers import is_same_as_float
+from iotdb_cluster.columns.mixed_numbers import is_same_as_float
 from iotdb_cluster.types.devices import SCAN_MAX_TESTS, Condition, MeasurementTest
 from iotdb_cluster.types.filters import CompareOp
 from iotdb_cluster.types.schema import DataType

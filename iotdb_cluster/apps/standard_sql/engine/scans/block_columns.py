@@ -12,9 +12,9 @@ from iotdb_cluster.apps.standard_sql.engine.scans.selection import Selection
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Field
 from iotdb_cluster.apps.standard_sql.engine.times import to_timestamps
 from iotdb_cluster.client.calls.device_calls import DeviceBlock
-from iotdb_cluster.storage.columns.arrow_arrays import column_to_arrow
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.widening import check_no_wider
+from iotdb_cluster.columns.arrow_arrays import column_to_arrow
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.widening import check_no_wider
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.widening import wider_types
 

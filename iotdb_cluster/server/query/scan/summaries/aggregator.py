@@ -12,13 +12,13 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.runs import Positions, RunStatistics, equal_numbers, joined_runs
+from iotdb_cluster.columns.series_table import ROW
+from iotdb_cluster.columns.values import NATIVE, TIME
 from iotdb_cluster.server.query.functions.windows import Grid
 from iotdb_cluster.server.query.scan.part_aggregator import BATCH_RUNS, RunTable
 from iotdb_cluster.server.query.scan.summaries.reader import SummaryReader, SummaryRuns, VisibleSummary
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.runs import Positions, RunStatistics, equal_numbers, joined_runs
-from iotdb_cluster.storage.columns.series_table import ROW
-from iotdb_cluster.storage.columns.values import NATIVE, TIME
 from iotdb_cluster.storage.timeseries.memory.deletions import times_within
 from iotdb_cluster.storage.timeseries.read.timeline import FileBatch
 from iotdb_cluster.storage.timeseries.summaries.format import as_values

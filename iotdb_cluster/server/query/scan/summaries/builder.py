@@ -9,14 +9,14 @@ from itertools import compress
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows
+from iotdb_cluster.columns.frames import last_of_equal
+from iotdb_cluster.columns.runs import Positions, RunStatistics, equal_numbers, joined_runs
+from iotdb_cluster.columns.series_table import ROW
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.server.query.functions.windows import Grid, Windows
 from iotdb_cluster.server.query.scan.group_tables import PARTIAL_NAMES, Bins, GroupTable, GroupTables
 from iotdb_cluster.server.query.scan.part_aggregator import PartAggregator
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
-from iotdb_cluster.storage.columns.frames import last_of_equal
-from iotdb_cluster.storage.columns.runs import Positions, RunStatistics, equal_numbers, joined_runs
-from iotdb_cluster.storage.columns.series_table import ROW
-from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex, Fill
 from iotdb_cluster.storage.timeseries.parquet.hours import HOUR_PARTIALS

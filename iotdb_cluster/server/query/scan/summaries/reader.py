@@ -12,11 +12,11 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.runs import Positions, RunStatistics, equal_numbers
-from iotdb_cluster.storage.columns.series_table import ROW, SeriesTable
-from iotdb_cluster.storage.columns.values import DECIMALS, Times
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.runs import Positions, RunStatistics, equal_numbers
+from iotdb_cluster.columns.series_table import ROW, SeriesTable
+from iotdb_cluster.columns.values import DECIMALS, Times
 from iotdb_cluster.storage.timeseries.read.deletion_lookup import ALL_MEASUREMENTS, Hits
 from iotdb_cluster.storage.timeseries.read.page_reader import PageReader
 from iotdb_cluster.storage.timeseries.read.timeline import FileBatch
