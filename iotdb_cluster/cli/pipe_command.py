@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from iotdb_cluster.apps.pipe.sender import PipeSender
     from iotdb_cluster.apps.pipe.verification import Mismatch, Verdict
     from iotdb_cluster.client.connections.failover import Address
-    from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
+    from iotdb_cluster.cluster.metagroup.pipes.pipe import PipeOptions
 
 REFUSED_STATUS = 2
 """The exit status if starting again would not help. A service manager should then not restart the sender."""
@@ -129,7 +129,7 @@ def pipe(
 def _pipe_options(
     name: str, database: str, nodes: list[Address], target: str, every: str, *, deletes: bool
 ) -> PipeOptions:
-    from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
+    from iotdb_cluster.cluster.metagroup.pipes.pipe import PipeOptions
     from iotdb_cluster.types.identity import address_text
     from iotdb_cluster.types.pipes import check_pipe_name
 
@@ -230,7 +230,7 @@ def _tell_outcome(centre: PipeClient, sender: PipeSender) -> None:
 
 
 def _shortfalls(sender: PipeSender) -> Iterator[str]:
-    from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
+    from iotdb_cluster.cluster.metagroup.losses import LossCause
 
     if sender.pipe.left_out:
         yield f"not all series were sent: {sender.pipe.left_out}"

@@ -14,9 +14,9 @@ from unittest.mock import patch
 
 from zlib_ng.zlib_ng import crc32
 
-from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import read_pipe_step
-from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
+from iotdb_cluster.cluster.metagroup.pipes.pipe import PipeView
+from iotdb_cluster.cluster.metagroup.pipes.state import Pipes
+from iotdb_cluster.cluster.metagroup.pipes.steps import read_pipe_step
 from iotdb_cluster.columns.blocks import block_of
 from iotdb_cluster.protocol.payloads import packed_rows
 from iotdb_cluster.protocol.payloads import pipes as codec

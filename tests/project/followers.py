@@ -9,8 +9,8 @@ from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.apps.pipe.pace import Pace, Timer
 from iotdb_cluster.apps.pipe.sender import PipeSender
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.cluster.controllers.retention import continuous_queries
-from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
+from iotdb_cluster.cluster.controllers.continuous import controller as continuous_queries
+from iotdb_cluster.cluster.metagroup.pipes.pipe import PipeOptions
 from iotdb_cluster.types.paths import stored_path
 from tests.nodes.rig import wait_for
 

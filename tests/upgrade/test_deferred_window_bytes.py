@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import NOTHING_DEFERRED, ContinuousQuery
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
+from iotdb_cluster.cluster.metagroup.continuous.query import NOTHING_DEFERRED, ContinuousQuery
+from iotdb_cluster.cluster.metagroup.continuous.state import ContinuousQueries
+from iotdb_cluster.cluster.metagroup.continuous.steps import (
     ContinuousQueryAdvanced,
     RunNotes,
     read_continuous_query_step,

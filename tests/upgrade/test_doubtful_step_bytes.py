@@ -1,6 +1,6 @@
 """The loss of format 14 about the steps that `increase` has left out. Never change these bytes."""
 
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
 from iotdb_cluster.protocol.payloads.reader import PayloadReader
 
 

@@ -12,7 +12,7 @@ from iotdb_cluster.apps.backup.archive import open_archive
 from iotdb_cluster.apps.backup.backups import back_up, damage_in
 from iotdb_cluster.apps.backup.checking import CheckPlan
 from iotdb_cluster.apps.backup.sources import RunningCluster
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
 from iotdb_cluster.storage.timeseries.jobs.move_staging import MoveStaging
 from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from iotdb_cluster.types.formats import NEWEST_FORMAT

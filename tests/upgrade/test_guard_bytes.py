@@ -4,21 +4,21 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeyChanges
-from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
+from iotdb_cluster.cluster.metagroup.continuous.incomplete_ranges import IncompleteRecord, RangesChanged, SeriesTimes
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.continuous.state import ContinuousQueries
+from iotdb_cluster.cluster.metagroup.continuous.steps import (
     ContinuousQueryAdvanced,
     IncompleteRangesChanged,
     RunNotes,
 )
-from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import IncompleteRecord, RangesChanged, SeriesTimes
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
-from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
-from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
-from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingResults
+from iotdb_cluster.cluster.metagroup.continuous.waiting_results import WaitingResults
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeyChanges
 from iotdb_cluster.cluster.metagroup.entries import decode_change
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
 from iotdb_cluster.cluster.metagroup.membership.replacements import ReplacementStep
+from iotdb_cluster.cluster.metagroup.pipes.pipe import Pipe
+from iotdb_cluster.cluster.metagroup.pipes.state import Pipes
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan

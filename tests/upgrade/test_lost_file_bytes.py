@@ -1,6 +1,6 @@
 """The bytes of lost files, which no fixture has, because only damage writes them. Never change them."""
 
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import SourceDamaged, read_pipe_step
+from iotdb_cluster.cluster.metagroup.pipes.steps import SourceDamaged, read_pipe_step
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.protocol.payloads.backlogs import encode_database_changes, read_database_changes

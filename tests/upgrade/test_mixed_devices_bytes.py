@@ -2,7 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
 from iotdb_cluster.protocol.payloads.reader import PayloadReader
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from iotdb_cluster.cluster.metagroup.derived.pipe_deletes import PipeDeletes
 from iotdb_cluster.cluster.metagroup.entries import decode_change
+from iotdb_cluster.cluster.metagroup.pipes.deletes import PipeDeletes
 from iotdb_cluster.cluster.metagroup.renames import (
     Hold,
     OldSeriesCopied,

@@ -1,8 +1,8 @@
 """The bytes with which format 13 records the changes during a run of a continuous query. Never change them."""
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
-from iotdb_cluster.cluster.metagroup.derived.run_changes import RunChanges
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.continuous.run_changes import RunChanges
+from iotdb_cluster.cluster.metagroup.continuous.state import ContinuousQueries
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.types.spans import MarkedSpan

@@ -13,7 +13,7 @@ READERS = {
     "apps/backup/stopped_databases.py": "replays the logs of stopped nodes",
     "cli/check.py": "checks the names in a directory of format 1",
     "cluster/controllers/drop_leftovers.py": "finds what a DROP of format 4 has left",
-    "cluster/metagroup/derived/pipe_steps.py": "tells `MetaState` the format that a logged step needs",
+    "cluster/metagroup/pipes/steps.py": "tells `MetaState` the format that a logged step needs",
     "cluster/metagroup/snapshot.py": "reads and writes the stored number",
     "cluster/metagroup/state.py": "gives each entry the effect that it had for its writer",
     "server/node/directory.py": "checks the names in a directory of format 1",

@@ -2,9 +2,9 @@
 
 import pytest
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery, Reach
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import ZoneRulesAdopted, read_continuous_query_step
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery, Reach
+from iotdb_cluster.cluster.metagroup.continuous.steps import ZoneRulesAdopted, read_continuous_query_step
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
 from iotdb_cluster.cluster.metagroup.query_statements import statement_of
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState

@@ -13,13 +13,13 @@ from hashlib import blake2b
 from iotdb_cluster.apps.backup.parts import BackupPart, expired_times, incomplete_records
 from iotdb_cluster.apps.backup.saved_rows import files_within, renamed_path
 from iotdb_cluster.apps.copying.live_database import LiveDatabase, SeriesTypes
-from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
-from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import (
+from iotdb_cluster.cluster.metagroup.continuous.incomplete_ranges import (
     MENDED_MAX,
     IncompleteRecord,
     RangesChanged,
     SeriesTimes,
 )
+from iotdb_cluster.cluster.metagroup.continuous.state import latest_expiry
 from iotdb_cluster.cluster.metagroup.expired_times import expiry_in
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.sql.times import UNITS_NS

@@ -11,8 +11,8 @@ from datetime import UTC
 
 from iotdb_cluster.apps.copying.progress import Progress
 from iotdb_cluster.clock import MonotonicClock
-from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
-from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import IncompleteRecord
+from iotdb_cluster.cluster.metagroup.continuous.incomplete_ranges import IncompleteRecord
+from iotdb_cluster.cluster.metagroup.continuous.state import latest_expiry
 from iotdb_cluster.cluster.metagroup.expired_times import expiry_in
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.transfer.pull import pull_file

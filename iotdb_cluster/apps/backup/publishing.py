@@ -37,7 +37,7 @@ from iotdb_cluster.apps.backup.rows import final_rows, interleaved
 from iotdb_cluster.apps.backup.saved_rows import runs_in
 from iotdb_cluster.apps.backup.sources import RunningCluster
 from iotdb_cluster.apps.copying.progress import Progress
-from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
+from iotdb_cluster.cluster.metagroup.continuous.state import latest_expiry
 from iotdb_cluster.columns.blocks import DeviceRows
 from iotdb_cluster.columns.mixed_numbers import IntegerRounded
 from iotdb_cluster.errors import CommandRefused, RequestError

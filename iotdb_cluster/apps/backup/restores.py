@@ -20,10 +20,10 @@ from iotdb_cluster.apps.copying.calls import Calls, state_of
 from iotdb_cluster.apps.copying.progress import Progress
 from iotdb_cluster.apps.copying.write_calls import block_calls, series_calls
 from iotdb_cluster.cluster.metagroup.backups import AccountsRestored, Origin, RestoreBegun, RestoreDone, encode_step
+from iotdb_cluster.cluster.metagroup.continuous.incomplete_ranges import RangesChanged
+from iotdb_cluster.cluster.metagroup.continuous.state import latest_expiry
+from iotdb_cluster.cluster.metagroup.continuous.steps import IncompleteRangesChanged, RulesAdded
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
-from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import IncompleteRangesChanged, RulesAdded
-from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import RangesChanged
 from iotdb_cluster.cluster.metagroup.expired_times import expired_until, expiry_in, expiry_of
 from iotdb_cluster.cluster.metagroup.query_errors import error_of, is_stopped
 from iotdb_cluster.cluster.metagroup.state import MetaState

@@ -13,9 +13,9 @@ from iotdb_cluster.client.calls.device_calls import DeviceCalls, rows_in
 from iotdb_cluster.client.calls.row_calls import RowCalls
 from iotdb_cluster.client.connections.statuses import check
 from iotdb_cluster.client.tables.blocks import TableBlock
+from iotdb_cluster.cluster.metagroup.continuous.incomplete_ranges import RangesChanged
+from iotdb_cluster.cluster.metagroup.continuous.steps import IncompleteRangesChanged, RulesAdded
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import IncompleteRangesChanged, RulesAdded
-from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import RangesChanged
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.columns.blocks import DeviceRows
 from iotdb_cluster.columns.comparison import PointComparison

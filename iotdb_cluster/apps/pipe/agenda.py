@@ -6,8 +6,8 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from iotdb_cluster.apps.pipe.pieces import SpanPiece
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss
-from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
+from iotdb_cluster.cluster.metagroup.losses import Loss
+from iotdb_cluster.cluster.metagroup.pipes.pipe import Pipe
 from iotdb_cluster.types.spans import MarkedSpan, joined_if_near, subtracted
 
 

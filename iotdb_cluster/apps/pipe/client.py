@@ -14,8 +14,8 @@ from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.client.connections.logins import Login
 from iotdb_cluster.client.connections.statuses import check, node_too_old
 from iotdb_cluster.client.internal_session import InternalSession, Route
-from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeStep
+from iotdb_cluster.cluster.metagroup.pipes.pipe import PipeView
+from iotdb_cluster.cluster.metagroup.pipes.steps import PipeStep
 from iotdb_cluster.columns.blocks import DeviceRows
 from iotdb_cluster.errors import Busy, OutcomeUnknown, RequestError
 from iotdb_cluster.protocol.payloads import pipes as codec

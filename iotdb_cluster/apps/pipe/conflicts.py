@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Sequence
 from iotdb_cluster.apps.pipe.lease import PipeLease
 from iotdb_cluster.apps.pipe.saved_values import SavedValues
 from iotdb_cluster.apps.pipe.schema_differences import has_other_labels, labels_of, series_text, with_labels
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
 from iotdb_cluster.protocol.payloads.pipes import schema_digest
 from iotdb_cluster.types.pipes import PipeSchema, SeriesKey
 from iotdb_cluster.types.schema import Measurement

@@ -21,9 +21,9 @@ from iotdb_cluster.apps.pipe.outbox import Counts, Outbox
 from iotdb_cluster.apps.pipe.pieces import Pieces, Selection, SpanPiece
 from iotdb_cluster.apps.pipe.schema_differences import series_text
 from iotdb_cluster.apps.pipe.schemas import SchemaCopy
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause, joined_losses
-from iotdb_cluster.cluster.metagroup.derived.pipe import Link
-from iotdb_cluster.cluster.metagroup.derived.pipe_deletes import judge_surplus
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause, joined_losses
+from iotdb_cluster.cluster.metagroup.pipes.deletes import judge_surplus
+from iotdb_cluster.cluster.metagroup.pipes.pipe import Link
 from iotdb_cluster.columns.blocks import DeviceRows
 from iotdb_cluster.columns.frames import Mask
 from iotdb_cluster.columns.point_groups import PointGroup, points_where

@@ -8,8 +8,8 @@ from collections.abc import Callable, Collection, Sequence
 
 from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.apps.pipe.lease import PipeLease
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
-from iotdb_cluster.cluster.metagroup.derived.pipe_notes import LEFT_OUT_MAX, CentreExpiry, LeftOutSeries
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.pipes.notes import LEFT_OUT_MAX, CentreExpiry, LeftOutSeries
 from iotdb_cluster.types.pipes import ExpiredTimes, SeriesKey
 from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan, subtracted

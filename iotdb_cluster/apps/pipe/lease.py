@@ -7,10 +7,10 @@ from collections.abc import Iterable, Sequence
 
 from iotdb_cluster.apps.pipe.agenda import Finished
 from iotdb_cluster.apps.pipe.client import PipeClient
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause, joined_losses
-from iotdb_cluster.cluster.metagroup.derived.pipe import LEASE_MS, Pipe, PipeOptions, PipeView, Sweep
-from iotdb_cluster.cluster.metagroup.derived.pipe_notes import PipeNotes, Protection
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAdvanced, PipeLinked, PipeOpened, Resync, StepId
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause, joined_losses
+from iotdb_cluster.cluster.metagroup.pipes.notes import PipeNotes, Protection
+from iotdb_cluster.cluster.metagroup.pipes.pipe import LEASE_MS, Pipe, PipeOptions, PipeView, Sweep
+from iotdb_cluster.cluster.metagroup.pipes.steps import PipeAdvanced, PipeLinked, PipeOpened, Resync, StepId
 from iotdb_cluster.errors import ChangeRunning, RequestError
 from iotdb_cluster.types.spans import MarkedSpan, joined, subtracted
 

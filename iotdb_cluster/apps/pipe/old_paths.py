@@ -9,8 +9,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.apps.pipe.pieces import SpanPiece
 from iotdb_cluster.apps.pipe.schemas import SchemaCopy
-from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
-from iotdb_cluster.cluster.metagroup.derived.pipe_deletes import mark_of_finished
+from iotdb_cluster.cluster.metagroup.losses import LossCause
+from iotdb_cluster.cluster.metagroup.pipes.deletes import mark_of_finished
 from iotdb_cluster.types.listed_deletes import listed_series
 from iotdb_cluster.types.path_pairs import Counterparts, PathPair
 from iotdb_cluster.types.paths import series_path, split_series

@@ -6,8 +6,8 @@ behind. To *adopt* a target means to take it over although it may have points fr
 """
 
 from iotdb_cluster.apps.pipe.client import PipeClient
-from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe, PipeView
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import Resync
+from iotdb_cluster.cluster.metagroup.pipes.pipe import Pipe, PipeView
+from iotdb_cluster.cluster.metagroup.pipes.steps import Resync
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.pipes import Database, PipeRefused, PipeSchema, Scope
 

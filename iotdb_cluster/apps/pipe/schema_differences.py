@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import KeyConflict, key_conflicts
-from iotdb_cluster.cluster.metagroup.derived.pipe_notes import LeftOutSeries
+from iotdb_cluster.cluster.metagroup.pipes.notes import LeftOutSeries
 from iotdb_cluster.columns.blocks import ColumnKey
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.paths import series_path

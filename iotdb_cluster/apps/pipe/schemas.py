@@ -14,7 +14,7 @@ from iotdb_cluster.apps.pipe.schema_differences import (
     left_out_series,
     tag_key_conflicts,
 )
-from iotdb_cluster.cluster.metagroup.derived.pipe_notes import LeftOutSeries
+from iotdb_cluster.cluster.metagroup.pipes.notes import LeftOutSeries
 from iotdb_cluster.columns.blocks import ColumnKey
 from iotdb_cluster.types.pipes import PipeRefused, PipeSchema, SeriesKey
 from iotdb_cluster.types.schema import DataType, Measurement

@@ -26,10 +26,10 @@ from iotdb_cluster.apps.pipe.schemas import SchemaCopy
 from iotdb_cluster.apps.pipe.sweep import DailySweep
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.jobs import JobReporter
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss
-from iotdb_cluster.cluster.metagroup.derived.pipe import IncomingPipe, Pipe, PipeOptions, PipeView
-from iotdb_cluster.cluster.metagroup.derived.pipe_loss_texts import loss_text
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import NO_RECORD, PipeAccepted, Resync
+from iotdb_cluster.cluster.metagroup.losses import Loss
+from iotdb_cluster.cluster.metagroup.pipes.loss_texts import loss_text
+from iotdb_cluster.cluster.metagroup.pipes.pipe import IncomingPipe, Pipe, PipeOptions, PipeView
+from iotdb_cluster.cluster.metagroup.pipes.steps import NO_RECORD, PipeAccepted, Resync
 from iotdb_cluster.errors import ChangeRunning, RequestError, TlsFailed, TypeChanged
 from iotdb_cluster.types.dates.datetimes import time_text
 from iotdb_cluster.types.helpers.sizes import KIB

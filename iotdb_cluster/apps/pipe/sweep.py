@@ -1,7 +1,7 @@
 """Chooses the time ranges that a running pipe compares each day, even if nothing has changed."""
 
 from iotdb_cluster.apps.pipe.agenda import Outcome
-from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe, Sweep
+from iotdb_cluster.cluster.metagroup.pipes.pipe import Pipe, Sweep
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 from iotdb_cluster.types.spans import MarkedSpan
 

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from iotdb_cluster.apps.rename.stages import SeriesPair, Stage, paths_down_to
 from iotdb_cluster.cluster.metagroup.accounts import Account, Accounts
-from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
+from iotdb_cluster.cluster.metagroup.pipes.state import Pipes
 from iotdb_cluster.cluster.metagroup.privileges import (
     CHECKED_AT_ROOT,
     CURRENT_PRIVILEGES,

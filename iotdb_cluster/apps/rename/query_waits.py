@@ -5,8 +5,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from iotdb_cluster.apps.copying.progress import Progress
 from iotdb_cluster.apps.rename.calls import RenameCalls
 from iotdb_cluster.apps.rename.plan import RenamePlan
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
 from iotdb_cluster.cluster.metagroup.query_statements import statement_of
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest

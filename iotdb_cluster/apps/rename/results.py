@@ -12,7 +12,7 @@ from itertools import groupby
 from iotdb_cluster.apps.rename.calls import RenameCalls, Schemas
 from iotdb_cluster.apps.rename.path_moves import PathMove
 from iotdb_cluster.apps.rename.stages import SeriesPair, renamed
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
 from iotdb_cluster.cluster.metagroup.query_statements import statement_of
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest, RenameResponse, ResultColumn

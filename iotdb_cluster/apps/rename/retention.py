@@ -5,7 +5,7 @@ from hashlib import blake2b
 
 from iotdb_cluster.apps.rename.calls import RenameCalls
 from iotdb_cluster.apps.rename.stages import Stage
-from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import (
+from iotdb_cluster.cluster.metagroup.continuous.incomplete_ranges import (
     RANGES_MAX,
     IncompleteRecord,
     RangesChanged,

@@ -6,22 +6,22 @@ from typing import Annotated, NamedTuple
 
 from iotdb_cluster.cluster.metagroup.accounts import AccountChange
 from iotdb_cluster.cluster.metagroup.backups import BackupStep, decode_step
+from iotdb_cluster.cluster.metagroup.continuous.steps import (
+    ContinuousQueryStep,
+    read_continuous_query_step,
+)
 from iotdb_cluster.cluster.metagroup.databases.incarnations import Purged
 from iotdb_cluster.cluster.metagroup.databases.placement import PlacementStep, read_placement_step
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys, TagKeyChanges, read_path_keys
 from iotdb_cluster.cluster.metagroup.databases.time_base import TimeBase
 from iotdb_cluster.cluster.metagroup.databases.unknown_databases import UnknownFound
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
-    ContinuousQueryStep,
-    read_continuous_query_step,
-)
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeStep, read_pipe_step
 from iotdb_cluster.cluster.metagroup.jobs import JobStep, read_job_step
 from iotdb_cluster.cluster.metagroup.membership.arrivals import NodeAddition
 from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
 from iotdb_cluster.cluster.metagroup.membership.replacements import ReplacementStep
 from iotdb_cluster.cluster.metagroup.membership.takeovers import Takeover
 from iotdb_cluster.cluster.metagroup.membership.zones import NodeZone
+from iotdb_cluster.cluster.metagroup.pipes.steps import PipeStep, read_pipe_step
 from iotdb_cluster.cluster.metagroup.relations import RelationChange, read_relation_change
 from iotdb_cluster.cluster.metagroup.renames import RenameChange, read_rename_change
 from iotdb_cluster.errors import MalformedInput

@@ -8,8 +8,8 @@ from typing import Protocol
 import structlog
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.metagroup.continuous.steps import ContinuousQueryStep
 from iotdb_cluster.cluster.metagroup.databases.time_base import KnownBase
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import ContinuousQueryStep
 from iotdb_cluster.cluster.metagroup.entries import DatabasePlan, MetaChange, decode_change, format_needed
 from iotdb_cluster.cluster.metagroup.membership.bootstrap import nodes_named_by
 from iotdb_cluster.cluster.metagroup.membership.majorities import checked_change, checked_takeover

@@ -1,6 +1,6 @@
 """Tells from a meta state whether a continuous query is stopped or failing. Nodes and commands share it."""
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
 from iotdb_cluster.cluster.metagroup.state import MetaState
 
 

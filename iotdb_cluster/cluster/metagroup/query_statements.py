@@ -3,7 +3,7 @@
 from datetime import tzinfo
 from functools import lru_cache
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
 from iotdb_cluster.sql.continuous import CreateContinuousQuery
 from iotdb_cluster.sql.parser.statements import parse
 from iotdb_cluster.sql.rules import CURRENT

@@ -10,19 +10,19 @@ from functools import partial
 
 from iotdb_cluster.cluster.metagroup.accounts import Accounts
 from iotdb_cluster.cluster.metagroup.backups import Backups
+from iotdb_cluster.cluster.metagroup.continuous.state import ContinuousQueries
+from iotdb_cluster.cluster.metagroup.continuous.steps import RulesAdded, read_continuous_query_step
 from iotdb_cluster.cluster.metagroup.databases.incarnations import Incarnations
 from iotdb_cluster.cluster.metagroup.databases.placement import encode_placement, read_placement
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
 from iotdb_cluster.cluster.metagroup.databases.time_base import TimeBase
 from iotdb_cluster.cluster.metagroup.databases.ttls import Ttls
 from iotdb_cluster.cluster.metagroup.databases.unknown_databases import UnknownDatabases
-from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import RulesAdded, read_continuous_query_step
-from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
 from iotdb_cluster.cluster.metagroup.entries import HistoryOrder
 from iotdb_cluster.cluster.metagroup.jobs import Jobs
 from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap, read_precision
 from iotdb_cluster.cluster.metagroup.membership.zones import Zones
+from iotdb_cluster.cluster.metagroup.pipes.state import Pipes
 from iotdb_cluster.cluster.metagroup.relations import Relations
 from iotdb_cluster.cluster.metagroup.renames import Renames
 from iotdb_cluster.cluster.metagroup.state import MetaState

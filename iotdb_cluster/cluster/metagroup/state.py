@@ -20,19 +20,10 @@ from iotdb_cluster.cluster.metagroup.backups import (
     RestoreDone,
     RestoreUnfinished,
 )
-from iotdb_cluster.cluster.metagroup.databases.incarnations import Dropped, Incarnations, Purged
-from iotdb_cluster.cluster.metagroup.databases.placement import PlacementPlan, SizeReport, Spread, after_spread
-from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeyChanges, TagKeys
-from iotdb_cluster.cluster.metagroup.databases.time_base import TimeBase
-from iotdb_cluster.cluster.metagroup.databases.ttls import Ttls
-from iotdb_cluster.cluster.metagroup.databases.unknown_databases import (
-    UnknownDatabases,
-    UnknownFound,
-    unknown_database_text,
-)
-from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries, PlanOutdated
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import NOTHING_DEFERRED
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
+from iotdb_cluster.cluster.metagroup.continuous.incomplete_ranges import IncompleteRecord, RangesChanged
+from iotdb_cluster.cluster.metagroup.continuous.query import NOTHING_DEFERRED
+from iotdb_cluster.cluster.metagroup.continuous.state import ContinuousQueries, PlanOutdated
+from iotdb_cluster.cluster.metagroup.continuous.steps import (
     ContinuousQueryAdded,
     ContinuousQueryAdvanced,
     ContinuousQueryDropped,
@@ -45,15 +36,16 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
     RulesAdded,
     ZoneRulesAdopted,
 )
-from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import IncompleteRecord, RangesChanged
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import (
-    PipeAccepted,
-    PipeOpened,
-    PipeStep,
-    SourceDamaged,
-    feature_of_step,
+from iotdb_cluster.cluster.metagroup.databases.incarnations import Dropped, Incarnations, Purged
+from iotdb_cluster.cluster.metagroup.databases.placement import PlacementPlan, SizeReport, Spread, after_spread
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeyChanges, TagKeys
+from iotdb_cluster.cluster.metagroup.databases.time_base import TimeBase
+from iotdb_cluster.cluster.metagroup.databases.ttls import Ttls
+from iotdb_cluster.cluster.metagroup.databases.unknown_databases import (
+    UnknownDatabases,
+    UnknownFound,
+    unknown_database_text,
 )
-from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
 from iotdb_cluster.cluster.metagroup.entries import (
     DatabasePlan,
     FormatChange,
@@ -76,6 +68,14 @@ from iotdb_cluster.cluster.metagroup.membership.moves import after_intent, after
 from iotdb_cluster.cluster.metagroup.membership.replacements import ReplacementStep
 from iotdb_cluster.cluster.metagroup.membership.takeovers import Takeover, is_awaiting_takeover
 from iotdb_cluster.cluster.metagroup.membership.zones import NodeZone, Zones
+from iotdb_cluster.cluster.metagroup.pipes.state import Pipes
+from iotdb_cluster.cluster.metagroup.pipes.steps import (
+    PipeAccepted,
+    PipeOpened,
+    PipeStep,
+    SourceDamaged,
+    feature_of_step,
+)
 from iotdb_cluster.cluster.metagroup.relations import (
     DatabaseRelations,
     DatabaseRenamed,

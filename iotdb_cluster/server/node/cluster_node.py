@@ -13,11 +13,11 @@ from typing import Any
 import structlog
 
 from iotdb_cluster.clock import Clock, Deadline
+from iotdb_cluster.cluster.controllers.continuous.controller import ContinuousQueryController
 from iotdb_cluster.cluster.controllers.members.predecessors import Predecessors
 from iotdb_cluster.cluster.controllers.members.unfit import cause_and_remedy
 from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.cluster.controllers.own_node import Obstacle
-from iotdb_cluster.cluster.controllers.retention.continuous_queries import ContinuousQueryController
 from iotdb_cluster.cluster.controllers.retention.expiry import ExpiryController, is_disk_low
 from iotdb_cluster.cluster.controllers.retention.expiry_rounds import ExpiryRounds
 from iotdb_cluster.cluster.controllers.retention.loop import run_retention

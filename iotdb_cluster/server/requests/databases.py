@@ -7,10 +7,10 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.clocks.guarded_time import guarded_time_ns
 from iotdb_cluster.cluster.datagroup.series_limit import too_many_series
 from iotdb_cluster.cluster.metagroup.backups import RestoreBegun, encode_step
+from iotdb_cluster.cluster.metagroup.continuous.steps import RulesAdded
 from iotdb_cluster.cluster.metagroup.databases.incarnations import Dropped
 from iotdb_cluster.cluster.metagroup.databases.placement import SPREAD_MAX_COUNT, Spread, placement_payload
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys, TagKeyChanges, encode_path_keys, entry_bytes
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import RulesAdded
 from iotdb_cluster.cluster.metagroup.expired_times import expiry_in, expiry_of
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan, plan_of
 from iotdb_cluster.cluster.metagroup.relations import DatabaseRenamed, relation_payload

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from functools import cache
 from heapq import nlargest
 
-from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import MENDED_MAX
+from iotdb_cluster.cluster.metagroup.continuous.incomplete_ranges import MENDED_MAX
 from iotdb_cluster.columns.time_lists import grouped
 from iotdb_cluster.errors import PathNotFound, RequestError, StorageGroupUnknown
 from iotdb_cluster.protocol.payloads.plans import encode_plan

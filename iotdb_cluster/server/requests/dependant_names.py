@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
-from iotdb_cluster.cluster.metagroup.derived.pipe import IncomingPipe, Pipe
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.pipes.pipe import IncomingPipe, Pipe
 from iotdb_cluster.server.requests.permissions import READ_TIMESERIES, Permissions
 from iotdb_cluster.types.paths import ROOT
 

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import PointsChanged
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import SourceDamaged, pipe_payload
+from iotdb_cluster.cluster.metagroup.continuous.steps import PointsChanged
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan, plan_of
+from iotdb_cluster.cluster.metagroup.pipes.steps import SourceDamaged, pipe_payload
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.pending import gather
 from iotdb_cluster.protocol.payloads.plans import encode_plan

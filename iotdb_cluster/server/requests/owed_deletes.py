@@ -7,8 +7,8 @@ would be copied, and the centre of a pipe would keep the points.
 from collections.abc import Iterable, Sequence
 from functools import partial
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
-from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.pipes.pipe import Pipe
 from iotdb_cluster.cluster.metagroup.query_statements import statement_of
 from iotdb_cluster.protocol.payloads.renames import RenameResponse
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext

@@ -12,9 +12,9 @@ from typing import assert_never
 import numpy as np
 
 from iotdb_cluster.cluster.controllers.clocks.guarded_time import guarded_time_ns
-from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows
+from iotdb_cluster.cluster.controllers.continuous.pending_windows import PendingWindows
+from iotdb_cluster.cluster.metagroup.continuous.steps import PointsChanged
 from iotdb_cluster.cluster.metagroup.databases.incarnations import Dropped
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import PointsChanged
 from iotdb_cluster.cluster.metagroup.expired_times import expiry_of
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
 from iotdb_cluster.cluster.metagroup.renames import OldSeriesCopied, RenameBegun, RenameEnded

@@ -20,7 +20,7 @@ from iotdb_cluster.cluster.metagroup.backups import (
     decode_step,
     encode_step,
 )
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
+from iotdb_cluster.cluster.metagroup.continuous.steps import (
     RANGES_CHANGED,
     RULES_ADDED,
     IncompleteRangesChanged,

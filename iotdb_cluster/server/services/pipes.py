@@ -3,8 +3,8 @@
 They are our extension of the client interface.
 """
 
-from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import (
+from iotdb_cluster.cluster.metagroup.pipes.pipe import PipeView
+from iotdb_cluster.cluster.metagroup.pipes.steps import (
     PipeAccepted,
     PipeAdvanced,
     PipeLinked,

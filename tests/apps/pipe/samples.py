@@ -2,11 +2,11 @@
 
 import numpy as np
 
-from iotdb_cluster.cluster.metagroup.derived import pipe_steps as steps
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
-from iotdb_cluster.cluster.metagroup.derived.pipe import IncomingPipe, Link, Pipe, PipeOptions, PipeView, Sweep
-from iotdb_cluster.cluster.metagroup.derived.pipe_notes import CentreExpiry, LeftOutSeries, PipeNotes, Protection
-from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.pipes import steps
+from iotdb_cluster.cluster.metagroup.pipes.notes import CentreExpiry, LeftOutSeries, PipeNotes, Protection
+from iotdb_cluster.cluster.metagroup.pipes.pipe import IncomingPipe, Link, Pipe, PipeOptions, PipeView, Sweep
+from iotdb_cluster.cluster.metagroup.pipes.state import Pipes
 from iotdb_cluster.columns.blocks import ENDS, DeviceRows
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.values import object_array

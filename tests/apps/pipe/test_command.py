@@ -15,7 +15,7 @@ from iotdb_cluster.apps.pipe.sender import PipeSender
 from iotdb_cluster.apps.standard_sql.engine import Engine, parse
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.client.internal_session import InternalSession
-from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions, PipeView
+from iotdb_cluster.cluster.metagroup.pipes.pipe import PipeOptions, PipeView
 from iotdb_cluster.demo.link import Link
 from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from tests.apps.backup.conftest import command

@@ -7,12 +7,12 @@ import pytest
 
 from iotdb_cluster.apps.pipe.resync import resync_of
 from iotdb_cluster.clock import MonotonicClock
-from iotdb_cluster.cluster.metagroup.derived.continuous_queries import PlanOutdated
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import GuardedExpiry
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import ExpiryAllowed, PointsChanged
-from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe, PipeView
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAccepted, PipeAdvanced, PipeLinked, Resync, StepId
-from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
+from iotdb_cluster.cluster.metagroup.continuous.query import GuardedExpiry
+from iotdb_cluster.cluster.metagroup.continuous.state import PlanOutdated
+from iotdb_cluster.cluster.metagroup.continuous.steps import ExpiryAllowed, PointsChanged
+from iotdb_cluster.cluster.metagroup.pipes.pipe import Pipe, PipeView
+from iotdb_cluster.cluster.metagroup.pipes.state import Pipes
+from iotdb_cluster.cluster.metagroup.pipes.steps import PipeAccepted, PipeAdvanced, PipeLinked, Resync, StepId
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.columns.expired_rows import count_expired_points
 from iotdb_cluster.errors import ChangeRunning, DiskNearlyFull, OutOfTtl

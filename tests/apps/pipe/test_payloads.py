@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import read_pipe_step
 from iotdb_cluster.cluster.metagroup.entries import FormatChange
+from iotdb_cluster.cluster.metagroup.pipes.pipe import PipeView
+from iotdb_cluster.cluster.metagroup.pipes.steps import read_pipe_step
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.columns.blocks import ENDS, DeviceRows
 from iotdb_cluster.columns.frames import Column

@@ -7,7 +7,7 @@ import pytest
 
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.cluster.controllers.retention import continuous_queries
+from iotdb_cluster.cluster.controllers.continuous import controller as continuous_queries
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.query.plan import scope_binder
 from iotdb_cluster.server.requests.continuous import guarded_expiry, parts, reads

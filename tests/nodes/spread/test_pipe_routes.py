@@ -9,7 +9,7 @@ from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.apps.pipe.pace import Pace, Timer
 from iotdb_cluster.apps.pipe.sender import PipeSender
 from iotdb_cluster.client.connections import logins
-from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
+from iotdb_cluster.cluster.metagroup.pipes.pipe import PipeOptions
 from iotdb_cluster.errors import Unreachable
 from iotdb_cluster.protocol.rpc.caller import ThriftClient
 from tests.apps.pipe.rig import SOURCE, Site, site

@@ -10,7 +10,7 @@ import pytest
 
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.cluster.controllers.retention import continuous_queries
+from iotdb_cluster.cluster.controllers.continuous import controller as continuous_queries
 from iotdb_cluster.errors import RequestError, SlotMoving
 from iotdb_cluster.pending import drive
 from iotdb_cluster.protocol.payloads.moves import in_slots

@@ -6,7 +6,7 @@ import numpy as np
 from hypothesis import given
 from hypothesis import strategies as st
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery, Reach
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery, Reach
 from iotdb_cluster.server.requests.continuous.pending_deletes import PendingDeletes
 from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.span_lists import DeletedTimes, SpanList

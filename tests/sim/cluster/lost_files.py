@@ -2,8 +2,8 @@
 
 import re
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import IncompleteRangesChanged
-from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import RangesChanged, SeriesTimes
+from iotdb_cluster.cluster.metagroup.continuous.incomplete_ranges import RangesChanged, SeriesTimes
+from iotdb_cluster.cluster.metagroup.continuous.steps import IncompleteRangesChanged
 from iotdb_cluster.server.services.backups import BackupService
 from iotdb_cluster.storage.timeseries.jobs.check import current_manifest, set_aside
 from iotdb_cluster.types.spans import MarkedSpan

@@ -15,7 +15,7 @@ from iotdb_cluster.apps.pipe.sender import PipeSender
 from iotdb_cluster.apps.pipe.verification import Verification
 from iotdb_cluster.client.connections import logins
 from iotdb_cluster.client.connections.failover import Failover
-from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
+from iotdb_cluster.cluster.metagroup.pipes.pipe import PipeOptions
 from iotdb_cluster.errors import OutcomeUnknown, RemoteError, Unreachable
 from iotdb_cluster.health.checks import find_problems
 from iotdb_cluster.health.survey import HealthSurvey

@@ -12,7 +12,7 @@ from iotdb_cluster.cluster.controllers.repairs.range_search import RangeSearch
 from iotdb_cluster.cluster.controllers.repairs.whole_periods import check_choice
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import PointsChanged
+from iotdb_cluster.cluster.metagroup.continuous.steps import PointsChanged
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.group_client import GroupClient

@@ -12,9 +12,9 @@ from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.logged_rows import apply_own_log
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
-from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import IncompleteRecord
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import SourceDamaged, pipe_payload
+from iotdb_cluster.cluster.metagroup.continuous.incomplete_ranges import IncompleteRecord
 from iotdb_cluster.cluster.metagroup.member import plan_of
+from iotdb_cluster.cluster.metagroup.pipes.steps import SourceDamaged, pipe_payload
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context

@@ -1,1 +1,1 @@
-"""The controllers that expire points and run continuous queries (docs/internals/retention.md)."""
+"""The controllers that expire points, and the loop that also runs continuous queries (docs/internals/retention.md)."""

@@ -6,9 +6,9 @@ See docs/internals/retention.md, "Dependants".
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
-from iotdb_cluster.cluster.metagroup.derived.pipe import IncomingPipe, Pipe
-from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.pipes.pipe import IncomingPipe, Pipe
+from iotdb_cluster.cluster.metagroup.pipes.state import Pipes
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.types.patterns import BELOW, overlap
 

@@ -13,12 +13,12 @@ and the entry records the loss.
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery, GuardedExpiry, WaitPause
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import ANY_ROUND, ExpiryAllowed, PipeWait, SeenQuery
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
-from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
+from iotdb_cluster.cluster.controllers.continuous.pending_windows import PendingWindows
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery, GuardedExpiry, WaitPause
+from iotdb_cluster.cluster.metagroup.continuous.steps import ANY_ROUND, ExpiryAllowed, PipeWait, SeenQuery
 from iotdb_cluster.cluster.metagroup.expired_times import expiry_in, expiry_of
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.pipes.pipe import Pipe
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.types.paths import ROOT, is_prefix, nodes_of
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, is_wildcard

@@ -4,7 +4,7 @@ It is apart from the control loop, because its steps wait for other nodes.
 """
 
 from iotdb_cluster.clock import Clock, Deadline
-from iotdb_cluster.cluster.controllers.retention.continuous_queries import ContinuousQueryController
+from iotdb_cluster.cluster.controllers.continuous.controller import ContinuousQueryController
 from iotdb_cluster.cluster.controllers.retention.expiry import ExpiryController
 from iotdb_cluster.cluster.controllers.retention.time_keeper import TimeKeeper
 from iotdb_cluster.pending import Pending, pause

@@ -10,13 +10,13 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from iotdb_cluster.cluster.controllers.continuous.reports import query_reports
 from iotdb_cluster.cluster.controllers.drop_leftovers import kept_leftovers_in
 from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
 from iotdb_cluster.cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.cluster.controllers.moves.copy_progress import CopyProgress
+from iotdb_cluster.cluster.controllers.pipes.reports import pipe_reports
 from iotdb_cluster.cluster.controllers.retention.expiry import has_points_at_stake
-from iotdb_cluster.cluster.controllers.retention.pipe_reports import pipe_reports
-from iotdb_cluster.cluster.controllers.retention.query_reports import query_reports
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes

@@ -19,8 +19,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
 from iotdb_cluster.server.query.aggregate.weighted import WeightedCall
 from iotdb_cluster.server.query.assumptions import Assumption
 from iotdb_cluster.server.query.functions.weighted import Weighted

@@ -14,7 +14,7 @@ import numpy as np
 
 from iotdb_cluster.cluster.controllers.clocks.agreed_time import agreed_time_ns
 from iotdb_cluster.cluster.controllers.clocks.guarded_time import base_at, without_jumps_ns
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import NOTHING_DEFERRED, ContinuousQuery
+from iotdb_cluster.cluster.metagroup.continuous.query import NOTHING_DEFERRED, ContinuousQuery
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.server.requests.continuous.reads import WindowReader

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from functools import cache
 
 from iotdb_cluster.cluster.controllers.clocks.guarded_time import guarded_time_ns
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
 from iotdb_cluster.cluster.metagroup.expired_times import expiry_of, has_ttl
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpiries

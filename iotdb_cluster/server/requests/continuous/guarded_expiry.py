@@ -18,8 +18,8 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.clocks.guarded_time import guarded_time_ns
 from iotdb_cluster.cluster.controllers.retention.expiry import expire_plan, is_disk_low
 from iotdb_cluster.cluster.controllers.retention.expiry_holds import ExpiryHolds
+from iotdb_cluster.cluster.metagroup.continuous.steps import ExpiryAllowed
 from iotdb_cluster.cluster.metagroup.databases.ttls import Ttls
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import ExpiryAllowed
 from iotdb_cluster.cluster.metagroup.expired_times import expiry_in, expiry_of, has_ttl
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
 from iotdb_cluster.cluster.metagroup.state import MetaState

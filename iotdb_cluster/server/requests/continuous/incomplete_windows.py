@@ -5,8 +5,8 @@ See docs/internals/retention.md, "Incomplete ranges".
 
 from collections.abc import Mapping, Sequence
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
-from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import IncompleteRecord
+from iotdb_cluster.cluster.metagroup.continuous.incomplete_ranges import IncompleteRecord
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
 from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.server.requests.continuous.reads import WindowReader
 from iotdb_cluster.server.requests.continuous.results import Incomplete

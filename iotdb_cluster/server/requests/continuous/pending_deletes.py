@@ -11,7 +11,7 @@ from functools import cached_property
 
 import numpy as np
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
 from iotdb_cluster.columns.frames import Mask
 from iotdb_cluster.columns.time_lists import bounds_of
 from iotdb_cluster.columns.values import TIME, Times

@@ -5,7 +5,7 @@ docs/internals/retention.md, "Values that hold", has the rules.
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import Reach
+from iotdb_cluster.cluster.metagroup.continuous.query import Reach
 from iotdb_cluster.server.query.functions.weighted import Weighted, holding_of
 from iotdb_cluster.server.query.plan.weighted_clauses import calls_of
 from iotdb_cluster.server.query.selection import KnownSeries

@@ -2,7 +2,7 @@
 
 from collections.abc import Container, Sequence
 
-from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingResults
+from iotdb_cluster.cluster.metagroup.continuous.waiting_results import WaitingResults
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.requests.continuous.targets import names_of
 from iotdb_cluster.server.requests.into.select_into import TargetValues

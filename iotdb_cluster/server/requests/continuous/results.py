@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import EVERY_DEVICE, ContinuousQuery
+from iotdb_cluster.cluster.metagroup.continuous.query import EVERY_DEVICE, ContinuousQuery
 from iotdb_cluster.columns.comparison import compare_series
 from iotdb_cluster.columns.frames import Mask, Points
 from iotdb_cluster.columns.values import TIME, Times

@@ -10,9 +10,9 @@ from functools import partial
 
 import structlog
 
-from iotdb_cluster.cluster.controllers.retention.continuous_queries import RunResult
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
+from iotdb_cluster.cluster.controllers.continuous.controller import RunResult
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
 from iotdb_cluster.cluster.metagroup.query_statements import statement_of
 from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import TooManySeries, TypeChanged

@@ -7,7 +7,7 @@ its target has an invalid path, has a type that does not fit, or belongs to anot
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import PathIllegal, RequestError
 from iotdb_cluster.server.query.functions.options import ExpressionRefused

@@ -24,11 +24,11 @@ from functools import reduce
 
 import numpy as np
 
-from iotdb_cluster.cluster.controllers.retention.pending_windows import first_changed, first_needed
-from iotdb_cluster.cluster.metagroup.derived.continuous_queries import REOPENED_MAX
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import EVERY_DEVICE, ContinuousQuery, Reopened
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import RunNotes
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
+from iotdb_cluster.cluster.controllers.continuous.pending_windows import first_changed, first_needed
+from iotdb_cluster.cluster.metagroup.continuous.query import EVERY_DEVICE, ContinuousQuery, Reopened
+from iotdb_cluster.cluster.metagroup.continuous.state import REOPENED_MAX
+from iotdb_cluster.cluster.metagroup.continuous.steps import RunNotes
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
 from iotdb_cluster.cluster.metagroup.query_statements import statement_of
 from iotdb_cluster.columns.frames import Column, Points
 from iotdb_cluster.columns.values import Times

@@ -3,9 +3,9 @@
 from datetime import UTC
 from hashlib import blake2b
 
-from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeStep, feature_of_step, pipe_payload
 from iotdb_cluster.cluster.metagroup.member import plan_of
+from iotdb_cluster.cluster.metagroup.pipes.pipe import PipeView
+from iotdb_cluster.cluster.metagroup.pipes.steps import PipeStep, feature_of_step, pipe_payload
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import ChangeRunning, ValueRefused
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext

@@ -12,8 +12,8 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.cluster.controllers.retention.dependants import dependants_of
-from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAccepted
+from iotdb_cluster.cluster.metagroup.pipes.pipe import PipeView
+from iotdb_cluster.cluster.metagroup.pipes.steps import PipeAccepted
 from iotdb_cluster.cluster.metagroup.renames import Rename
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows

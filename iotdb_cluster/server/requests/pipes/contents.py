@@ -12,7 +12,7 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.cluster.controllers.clocks.guarded_time import without_jumps_ns
-from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
+from iotdb_cluster.cluster.metagroup.continuous.state import latest_expiry
 from iotdb_cluster.cluster.metagroup.expired_times import expiry_in, expiry_of
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows

@@ -5,8 +5,8 @@ The sender opens the pipe, fetches the time ranges that have changed, and report
 
 from functools import partial
 
-from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions, PipeView
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAdvanced, PipeLinked, PipeOpened
+from iotdb_cluster.cluster.metagroup.pipes.pipe import PipeOptions, PipeView
+from iotdb_cluster.cluster.metagroup.pipes.steps import PipeAdvanced, PipeLinked, PipeOpened
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import PathNotFound, ValueRefused
 from iotdb_cluster.server.requests.audit import audited

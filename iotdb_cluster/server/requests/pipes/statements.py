@@ -6,12 +6,12 @@ from functools import partial
 from typing import NamedTuple
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.controllers.retention.pipe_reports import holds_expiry
-from iotdb_cluster.cluster.metagroup.derived.pipe import IncomingPipe, Pipe
-from iotdb_cluster.cluster.metagroup.derived.pipe_loss_texts import reason_of_loss
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeDropped, PipeLossesCleared, pipe_payload
+from iotdb_cluster.cluster.controllers.pipes.reports import holds_expiry
 from iotdb_cluster.cluster.metagroup.jobs import Job
 from iotdb_cluster.cluster.metagroup.member import plan_of
+from iotdb_cluster.cluster.metagroup.pipes.loss_texts import reason_of_loss
+from iotdb_cluster.cluster.metagroup.pipes.pipe import IncomingPipe, Pipe
+from iotdb_cluster.cluster.metagroup.pipes.steps import PipeDropped, PipeLossesCleared, pipe_payload
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.server.query.answer import Answer, Cell, table_answer

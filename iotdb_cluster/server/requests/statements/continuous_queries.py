@@ -5,10 +5,10 @@ from typing import assert_never
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.clocks.agreed_time import agreed_time_ns
-from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows
-from iotdb_cluster.cluster.controllers.retention.query_reports import reason_of
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
+from iotdb_cluster.cluster.controllers.continuous.pending_windows import PendingWindows
+from iotdb_cluster.cluster.controllers.continuous.reports import reason_of
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.continuous.steps import (
     ContinuousQueryAdded,
     ContinuousQueryDropped,
     ContinuousQueryStep,

@@ -4,9 +4,9 @@ The statement that comes second is refused if the loss is certain. Otherwise it 
 governs devices that the query may read later, if the two did not fit before either, and for clients of IoTDB 0.10.
 """
 
+from iotdb_cluster.cluster.controllers.continuous.pending_windows import first_needed
 from iotdb_cluster.cluster.controllers.retention.expiry_holds import shortest_ttl_ms
-from iotdb_cluster.cluster.controllers.retention.pending_windows import first_needed
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
 from iotdb_cluster.cluster.metagroup.query_statements import statement_of
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import MetadataRefused

@@ -4,10 +4,10 @@ from dataclasses import replace
 from unittest.mock import AsyncMock, MagicMock, Mock, patch
 
 from iotdb_cluster.clock import MonotonicClock
-from iotdb_cluster.cluster.controllers.retention import continuous_queries
-from iotdb_cluster.cluster.controllers.retention.continuous_queries import ContinuousQueryController, RunResult
-from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.controllers.continuous import controller as continuous_queries
+from iotdb_cluster.cluster.controllers.continuous.controller import ContinuousQueryController, RunResult
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.continuous.state import ContinuousQueries
 from iotdb_cluster.cluster.metagroup.entries import decode_change
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.pending import drive

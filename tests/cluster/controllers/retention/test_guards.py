@@ -5,14 +5,14 @@ from dataclasses import replace
 import pytest
 
 from iotdb_cluster.cluster.controllers.retention.expiry_holds import ExpiryHolds
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.continuous.state import ContinuousQueries
+from iotdb_cluster.cluster.metagroup.continuous.waiting_results import WaitingResults
 from iotdb_cluster.cluster.metagroup.databases.ttls import Ttls
-from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
-from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
-from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
-from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingResults
 from iotdb_cluster.cluster.metagroup.expired_times import expired_until
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.pipes.pipe import Pipe
+from iotdb_cluster.cluster.metagroup.pipes.state import Pipes
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.formats import NEWEST_FORMAT

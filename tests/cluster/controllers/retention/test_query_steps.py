@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.cluster.controllers.retention.continuous_queries import ROOM_RETRY_MS, ROOM_RETRY_SHARE, RunResult
-from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
-from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
-from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingResults
+from iotdb_cluster.cluster.controllers.continuous.controller import ROOM_RETRY_MS, ROOM_RETRY_SHARE, RunResult
+from iotdb_cluster.cluster.metagroup.continuous.waiting_results import WaitingResults
+from iotdb_cluster.cluster.metagroup.pipes.pipe import Pipe
+from iotdb_cluster.cluster.metagroup.pipes.state import Pipes
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import Unsupported
 from tests.apps.pipe.samples import OPTIONS

@@ -1,7 +1,7 @@
 """Known mistakes that let a rename undo a DELETE, or spoil a backup. The stories of `tests/sim/overlaps` find each."""
 
 from iotdb_cluster.apps.backup.sources import RunningCluster
-from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
+from iotdb_cluster.cluster.metagroup.pipes.state import Pipes
 from iotdb_cluster.cluster.metagroup.renames import Renames
 from iotdb_cluster.server.requests import owed_deletes
 from iotdb_cluster.server.requests.continuous.update import WindowUpdate

@@ -9,7 +9,7 @@ import pytest
 from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.apps.pipe.comparison import Comparison
 from iotdb_cluster.apps.pipe.copier import Copier
-from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
+from iotdb_cluster.cluster.metagroup.losses import LossCause
 from iotdb_cluster.errors import ChangeRunning, NoLeader, OutcomeUnknown, RequestError
 from iotdb_cluster.protocol.payloads import pipes
 from iotdb_cluster.server.requests.continuous import run

@@ -8,8 +8,8 @@ from unittest.mock import AsyncMock, patch
 import numpy as np
 import pytest
 
+from iotdb_cluster.cluster.controllers.continuous.controller import ContinuousQueryController
 from iotdb_cluster.cluster.controllers.moves.controller import MoveController
-from iotdb_cluster.cluster.controllers.retention.continuous_queries import ContinuousQueryController
 from iotdb_cluster.columns.blocks import DeviceRows, block_of
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.protocol.payloads.moves import MetaStep

@@ -4,7 +4,7 @@ from unittest.mock import patch
 
 import pytest
 
-from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
+from iotdb_cluster.cluster.metagroup.losses import LossCause
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.types import spans
 from iotdb_cluster.types.pipes import ExpiredTimes

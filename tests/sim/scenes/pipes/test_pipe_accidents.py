@@ -5,9 +5,9 @@ from contextlib import nullcontext
 import pytest
 
 from iotdb_cluster.apps.pipe import gaps, sweep
-from iotdb_cluster.cluster.metagroup.derived import pipe as stored_pipe
-from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
-from iotdb_cluster.cluster.metagroup.derived.pipe_notes import LeftOutSeries
+from iotdb_cluster.cluster.metagroup.losses import LossCause
+from iotdb_cluster.cluster.metagroup.pipes import pipe as stored_pipe
+from iotdb_cluster.cluster.metagroup.pipes.notes import LeftOutSeries
 from iotdb_cluster.types.pipes import PipeRefused
 from iotdb_cluster.types.schema import DataType
 from tests.sim.cluster.two_sites import SOURCE, TARGET, Site, TwoSites, saved_points

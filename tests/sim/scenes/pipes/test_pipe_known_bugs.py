@@ -4,7 +4,7 @@ from itertools import cycle
 
 import pytest
 
-from iotdb_cluster.cluster.metagroup.derived.pipe import LEASE_MS
+from iotdb_cluster.cluster.metagroup.pipes.pipe import LEASE_MS
 from tests.sim.cluster.two_sites import SOURCE, TARGET, Site, TwoSites
 
 pytestmark = pytest.mark.slow

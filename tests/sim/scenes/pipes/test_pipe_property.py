@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
+from iotdb_cluster.cluster.metagroup.losses import LossCause
 from tests.sim.cluster.two_sites import SOURCE, TARGET, Site, TwoSites
 
 FIRST = int(os.environ.get("FIRST", "1"))

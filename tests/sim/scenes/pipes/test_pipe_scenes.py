@@ -10,10 +10,10 @@ from iotdb_cluster.apps.pipe.conflicts import Conflicts
 from iotdb_cluster.apps.pipe.copier import Copier
 from iotdb_cluster.apps.pipe.lease import PipeLease
 from iotdb_cluster.cluster.controllers.retention.expiry_holds import ExpiryHolds
-from iotdb_cluster.cluster.metagroup.derived import pipes
-from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import Resync
-from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
+from iotdb_cluster.cluster.metagroup.losses import LossCause
+from iotdb_cluster.cluster.metagroup.pipes import state as pipes
+from iotdb_cluster.cluster.metagroup.pipes.state import Pipes
+from iotdb_cluster.cluster.metagroup.pipes.steps import Resync
 from iotdb_cluster.columns.time_lists import grouped
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.requests.pipes import centre, edge

@@ -7,9 +7,9 @@ from unittest.mock import AsyncMock, patch
 
 import pytest
 
-from iotdb_cluster.cluster.controllers.retention.continuous_queries import ContinuousQueryController
-from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.controllers.continuous.controller import ContinuousQueryController
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.continuous.state import ContinuousQueries
 from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import Unsupported
 from iotdb_cluster.pending import Pending

@@ -2,7 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import NOTHING_DEFERRED
+from iotdb_cluster.cluster.metagroup.continuous.query import NOTHING_DEFERRED
 from tests.sim.cluster.clock_scene import DAY_MS, HOUR_MS, YEAR_MS, ClockScene
 
 pytestmark = pytest.mark.slow

@@ -8,8 +8,8 @@ from random import Random
 
 import pytest
 
-from iotdb_cluster.cluster.controllers.retention import pending_windows
-from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
+from iotdb_cluster.cluster.controllers.continuous import pending_windows
+from iotdb_cluster.cluster.metagroup.losses import LossCause
 from iotdb_cluster.errors import StatusCode
 from iotdb_cluster.server.query.functions import weighted
 from iotdb_cluster.server.requests.continuous import reach

@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from iotdb_cluster.apps.pipe.copier import Copier
-from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import IncompleteRecord
+from iotdb_cluster.cluster.metagroup.continuous.incomplete_ranges import IncompleteRecord
 from iotdb_cluster.errors import StatusCode, TooManySeries
 from iotdb_cluster.server.requests.continuous.refused_results import RefusedResults
 from iotdb_cluster.types.patterns import Pattern

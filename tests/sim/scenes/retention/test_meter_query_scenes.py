@@ -4,7 +4,7 @@ from unittest.mock import PropertyMock, patch
 
 import pytest
 
-from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
+from iotdb_cluster.cluster.metagroup.losses import LossCause
 from iotdb_cluster.server.requests.continuous.reach import reach_of
 from iotdb_cluster.server.requests.statements import continuous_queries
 from iotdb_cluster.types.formats import MINIMUM_FORMAT

@@ -5,7 +5,7 @@ from zoneinfo import ZoneInfoNotFoundError
 
 import pytest
 
-from iotdb_cluster.cluster.controllers.retention import query_zones
+from iotdb_cluster.cluster.controllers.continuous import zones as query_zones
 from iotdb_cluster.types.dates import recorded_zones
 from tests.sim.cluster.moving_scene import new_session
 from tests.sim.cluster.query_scene import QueryScene

@@ -8,10 +8,10 @@ from unittest.mock import patch
 
 import pytest
 
-from iotdb_cluster.cluster.controllers.retention.continuous_queries import ContinuousQueryController
-from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import IncompleteRecord, RangesChanged, SeriesTimes
-from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
-from iotdb_cluster.cluster.metagroup.derived.run_changes import NO_RUN_CHANGES
+from iotdb_cluster.cluster.controllers.continuous.controller import ContinuousQueryController
+from iotdb_cluster.cluster.metagroup.continuous.incomplete_ranges import IncompleteRecord, RangesChanged, SeriesTimes
+from iotdb_cluster.cluster.metagroup.continuous.run_changes import NO_RUN_CHANGES
+from iotdb_cluster.cluster.metagroup.losses import LossCause
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.types.spans import MarkedSpan
 from tests.sim.cluster.lost_files import LossScene, report_ranges, report_refill

@@ -6,10 +6,10 @@ from unittest.mock import AsyncMock, patch
 import pytest
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.controllers.retention.continuous_queries import ContinuousQueryController
-from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows
-from iotdb_cluster.cluster.metagroup.derived import continuous_queries
-from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
+from iotdb_cluster.cluster.controllers.continuous.controller import ContinuousQueryController
+from iotdb_cluster.cluster.controllers.continuous.pending_windows import PendingWindows
+from iotdb_cluster.cluster.metagroup.continuous import state as continuous_queries
+from iotdb_cluster.cluster.metagroup.losses import LossCause
 from iotdb_cluster.errors import StatusCode, Unsupported
 from iotdb_cluster.pending import pause
 from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpiries

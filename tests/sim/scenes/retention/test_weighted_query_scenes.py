@@ -2,7 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
+from iotdb_cluster.cluster.metagroup.losses import LossCause
 from tests.random_sql.weighted_oracle import WeightedCall
 from tests.sim.cluster.query_scene import COARSE_MS, FINE_MS, QueryScene
 

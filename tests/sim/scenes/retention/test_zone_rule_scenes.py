@@ -6,7 +6,7 @@ from unittest.mock import PropertyMock, patch
 import pytest
 
 from iotdb_cluster import zone_rules
-from iotdb_cluster.cluster.controllers.retention import query_zones
+from iotdb_cluster.cluster.controllers.continuous import zones as query_zones
 from iotdb_cluster.cluster.metagroup import query_statements
 from iotdb_cluster.types.dates import recorded_zones
 from iotdb_cluster.types.dates.clock_changes import LISTED_S, ClockChange

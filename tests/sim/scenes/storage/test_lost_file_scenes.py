@@ -4,9 +4,9 @@ from unittest.mock import AsyncMock, patch
 
 import pytest
 
-from iotdb_cluster.cluster.controllers.retention.continuous_queries import ContinuousQueryController
-from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import RangesChanged, SeriesTimes
-from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
+from iotdb_cluster.cluster.controllers.continuous.controller import ContinuousQueryController
+from iotdb_cluster.cluster.metagroup.continuous.incomplete_ranges import RangesChanged, SeriesTimes
+from iotdb_cluster.cluster.metagroup.losses import LossCause
 from iotdb_cluster.server.requests.deleted_times import delete_times
 from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
 from iotdb_cluster.types.spans import MarkedSpan

@@ -1,9 +1,9 @@
 """Describes the pipes for SHOW, `status`, the console and the metrics."""
 
 from iotdb_cluster.cluster.controllers.retention.expiry_holds import ExpiryHolds
-from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
-from iotdb_cluster.cluster.metagroup.derived.pipe_loss_texts import loss_text, reason_of_loss
 from iotdb_cluster.cluster.metagroup.expired_times import has_ttl
+from iotdb_cluster.cluster.metagroup.pipes.loss_texts import loss_text, reason_of_loss
+from iotdb_cluster.cluster.metagroup.pipes.pipe import Pipe
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.types.status.report import PipeReport
 

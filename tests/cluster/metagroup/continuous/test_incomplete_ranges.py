@@ -4,19 +4,19 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery, Reopened, Upkeep
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import IncompleteRangesChanged, PointsChanged
-from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import (
+from iotdb_cluster.cluster.metagroup.continuous.incomplete_ranges import (
     MERGES_MAX,
     IncompleteRecord,
     RangesChanged,
     SeriesTimes,
 )
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
-from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
-from iotdb_cluster.cluster.metagroup.derived.pipe_deletes import judge_surplus
-from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery, Reopened, Upkeep
+from iotdb_cluster.cluster.metagroup.continuous.state import ContinuousQueries
+from iotdb_cluster.cluster.metagroup.continuous.steps import IncompleteRangesChanged, PointsChanged
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.pipes.deletes import judge_surplus
+from iotdb_cluster.cluster.metagroup.pipes.pipe import Pipe
+from iotdb_cluster.cluster.metagroup.pipes.state import Pipes
 from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.formats import FORMAT_9

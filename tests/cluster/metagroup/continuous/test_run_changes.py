@@ -4,9 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery, GuardedExpiry, Reopened
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
+from iotdb_cluster.cluster.metagroup.continuous.incomplete_ranges import IncompleteRecord, RangesChanged, SeriesTimes
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery, GuardedExpiry, Reopened
+from iotdb_cluster.cluster.metagroup.continuous.state import ContinuousQueries
+from iotdb_cluster.cluster.metagroup.continuous.steps import (
     ANY_ROUND,
     ContinuousQueryAdvanced,
     ExpiryAllowed,
@@ -14,9 +15,8 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
     RunNotes,
     SeenQuery,
 )
-from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import IncompleteRecord, RangesChanged, SeriesTimes
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import SourceDamaged, pipe_payload
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.pipes.steps import SourceDamaged, pipe_payload
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.entries import EntryKind, Payload

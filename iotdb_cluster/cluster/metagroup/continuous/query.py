@@ -3,8 +3,8 @@
 from itertools import pairwise
 from typing import NamedTuple
 
-from iotdb_cluster.cluster.metagroup.derived.run_changes import NO_RUN_CHANGES, RunChanges
-from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingResults
+from iotdb_cluster.cluster.metagroup.continuous.run_changes import NO_RUN_CHANGES, RunChanges
+from iotdb_cluster.cluster.metagroup.continuous.waiting_results import WaitingResults
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.backlogs import encode_backlog, read_backlog
 from iotdb_cluster.protocol.payloads.plans import encode_path_times, read_path_times

@@ -5,10 +5,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from iotdb_cluster.cluster.metagroup.databases.ttls import Ttls
-from iotdb_cluster.cluster.metagroup.derived import continuous_query
-from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import (
+from iotdb_cluster.cluster.metagroup.continuous import query as continuous_query
+from iotdb_cluster.cluster.metagroup.continuous.query import (
     NOTHING_DEFERRED,
     ContinuousQuery,
     GuardedExpiry,
@@ -16,7 +14,8 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query import (
     Reopened,
     WaitPause,
 )
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
+from iotdb_cluster.cluster.metagroup.continuous.state import ContinuousQueries
+from iotdb_cluster.cluster.metagroup.continuous.steps import (
     ANY_ROUND,
     ContinuousQueryAdded,
     ContinuousQueryAdvanced,
@@ -30,7 +29,8 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
     SeenQuery,
     read_continuous_query_step,
 )
-from iotdb_cluster.cluster.metagroup.derived.losses import LOSSES_MAX, Loss, LossCause
+from iotdb_cluster.cluster.metagroup.databases.ttls import Ttls
+from iotdb_cluster.cluster.metagroup.losses import LOSSES_MAX, Loss, LossCause
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import ChangeRunning

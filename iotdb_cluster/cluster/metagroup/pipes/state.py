@@ -4,15 +4,15 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import assert_never
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_queries import PlanOutdated
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import PathTimes
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import ExpiryAllowed, PipeWait, PointsChanged
-from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import IncompleteRecord
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause, joined_losses, read_losses
-from iotdb_cluster.cluster.metagroup.derived.pipe import LEASE_MS, IncomingPipe, Pipe
-from iotdb_cluster.cluster.metagroup.derived.pipe_deletes import PipeDeletes, mark_of_finished
-from iotdb_cluster.cluster.metagroup.derived.pipe_notes import PipeNotes
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import (
+from iotdb_cluster.cluster.metagroup.continuous.incomplete_ranges import IncompleteRecord
+from iotdb_cluster.cluster.metagroup.continuous.query import PathTimes
+from iotdb_cluster.cluster.metagroup.continuous.state import PlanOutdated
+from iotdb_cluster.cluster.metagroup.continuous.steps import ExpiryAllowed, PipeWait, PointsChanged
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause, joined_losses, read_losses
+from iotdb_cluster.cluster.metagroup.pipes.deletes import PipeDeletes, mark_of_finished
+from iotdb_cluster.cluster.metagroup.pipes.notes import PipeNotes
+from iotdb_cluster.cluster.metagroup.pipes.pipe import LEASE_MS, IncomingPipe, Pipe
+from iotdb_cluster.cluster.metagroup.pipes.steps import (
     NO_RECORD,
     PipeAccepted,
     PipeAdvanced,

@@ -1,7 +1,7 @@
 """Finds the windows that a continuous query has yet to compute, including those that await upstream queries."""
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.continuous.state import ContinuousQueries
 from iotdb_cluster.cluster.metagroup.query_statements import statement_of
 from iotdb_cluster.sql.continuous import Schedule
 from iotdb_cluster.types.precision import Precision

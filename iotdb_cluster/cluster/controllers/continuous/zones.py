@@ -4,9 +4,9 @@ A result is stored at the start of its window. If new rules moved a window that 
 result, and an hour would count twice or never. So a query records its rules, and every node computes with those.
 """
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import ZoneRulesAdopted
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.continuous.steps import ZoneRulesAdopted
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
 from iotdb_cluster.cluster.metagroup.query_statements import statement_of
 from iotdb_cluster.types.dates.clock_changes import COMPARED_S, RecordedRules, differing_times
 from iotdb_cluster.types.dates.recorded_zones import changes_of, newest_rules

@@ -16,7 +16,13 @@ from hashlib import blake2b
 from itertools import groupby
 from typing import assert_never
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import (
+from iotdb_cluster.cluster.metagroup.continuous.incomplete_ranges import (
+    IncompleteRecord,
+    RangesChanged,
+    SeriesTimes,
+    with_record,
+)
+from iotdb_cluster.cluster.metagroup.continuous.query import (
     NOTHING_DEFERRED,
     ContinuousQuery,
     GuardedExpiry,
@@ -25,7 +31,8 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query import (
     Upkeep,
     WaitPause,
 )
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
+from iotdb_cluster.cluster.metagroup.continuous.run_changes import NO_RUN_CHANGES, RunChanges
+from iotdb_cluster.cluster.metagroup.continuous.steps import (
     ANY_ROUND,
     ContinuousQueryAdded,
     ContinuousQueryAdvanced,
@@ -37,13 +44,8 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
     RulesAdded,
     ZoneRulesAdopted,
 )
-from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import (
-    IncompleteRecord,
-    RangesChanged,
-    SeriesTimes,
-    with_record,
-)
-from iotdb_cluster.cluster.metagroup.derived.losses import (
+from iotdb_cluster.cluster.metagroup.continuous.waiting_results import WaitingQuery
+from iotdb_cluster.cluster.metagroup.losses import (
     Loss,
     LossCause,
     confirmations_in,
@@ -51,8 +53,6 @@ from iotdb_cluster.cluster.metagroup.derived.losses import (
     read_losses,
     without_confirmed,
 )
-from iotdb_cluster.cluster.metagroup.derived.run_changes import NO_RUN_CHANGES, RunChanges
-from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingQuery
 from iotdb_cluster.errors import ChangeRunning, MalformedInput, MetadataRefused, NoSuchRollup, RollupExists
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i64, text
 from iotdb_cluster.protocol.payloads.records import encode_record, read_records

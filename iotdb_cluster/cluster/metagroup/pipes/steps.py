@@ -7,9 +7,9 @@ from collections.abc import Callable
 from enum import IntEnum
 from typing import NamedTuple
 
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, read_losses
-from iotdb_cluster.cluster.metagroup.derived.pipe import IncomingPipe, PipeOptions, Sweep
-from iotdb_cluster.cluster.metagroup.derived.pipe_notes import PipeNotes
+from iotdb_cluster.cluster.metagroup.losses import Loss, read_losses
+from iotdb_cluster.cluster.metagroup.pipes.notes import PipeNotes
+from iotdb_cluster.cluster.metagroup.pipes.pipe import IncomingPipe, PipeOptions, Sweep
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.backlogs import encode_file_loss, encode_spans, read_file_loss, read_spans
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i64, text

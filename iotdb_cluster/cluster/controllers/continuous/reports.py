@@ -2,8 +2,8 @@
 
 from datetime import UTC
 
-from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
+from iotdb_cluster.cluster.controllers.continuous.pending_windows import PendingWindows
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
 from iotdb_cluster.cluster.metagroup.query_errors import error_of
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.sql.names import current_path_text

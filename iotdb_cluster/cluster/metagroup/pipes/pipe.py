@@ -12,9 +12,9 @@ another type there.
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, read_losses
-from iotdb_cluster.cluster.metagroup.derived.pipe_deletes import PipeDeletes, still_needed
-from iotdb_cluster.cluster.metagroup.derived.pipe_notes import LEFT_OUT_MAX, PipeNotes, Protection
+from iotdb_cluster.cluster.metagroup.losses import Loss, read_losses
+from iotdb_cluster.cluster.metagroup.pipes.deletes import PipeDeletes, still_needed
+from iotdb_cluster.cluster.metagroup.pipes.notes import LEFT_OUT_MAX, PipeNotes, Protection
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.backlogs import SpanRecord, encode_backlog, encode_spans, read_backlog, read_spans
 from iotdb_cluster.protocol.payloads.pipes import encode_database, read_database

@@ -4,7 +4,8 @@ from collections.abc import Callable
 from enum import IntEnum
 from typing import NamedTuple
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import (
+from iotdb_cluster.cluster.metagroup.continuous.incomplete_ranges import RANGES_MAX, RangesChanged
+from iotdb_cluster.cluster.metagroup.continuous.query import (
     NOTHING_DEFERRED,
     ContinuousQuery,
     GuardedExpiry,
@@ -14,9 +15,8 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query import (
     encode_rules,
     read_rules,
 )
-from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import RANGES_MAX, RangesChanged
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, read_losses
-from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingResults
+from iotdb_cluster.cluster.metagroup.continuous.waiting_results import WaitingResults
+from iotdb_cluster.cluster.metagroup.losses import Loss, read_losses
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.backlogs import encode_spans, read_spans
 from iotdb_cluster.protocol.payloads.plans import encode_path_times, read_path_times

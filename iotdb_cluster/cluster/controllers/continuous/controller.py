@@ -15,22 +15,22 @@ import structlog
 
 from iotdb_cluster.cluster.controllers.clocks.agreed_time import AgreedClock
 from iotdb_cluster.cluster.controllers.clocks.guarded_time import without_jumps_ns
+from iotdb_cluster.cluster.controllers.continuous.pending_windows import PendingWindows
+from iotdb_cluster.cluster.controllers.continuous.zones import adoption_of_rules, has_older_rules
 from iotdb_cluster.cluster.controllers.retention.expiry_rounds import ExpiryRounds
-from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows
-from iotdb_cluster.cluster.controllers.retention.query_zones import adoption_of_rules, has_older_rules
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import NOTHING_DEFERRED, ContinuousQuery
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
+from iotdb_cluster.cluster.metagroup.continuous.query import NOTHING_DEFERRED, ContinuousQuery
+from iotdb_cluster.cluster.metagroup.continuous.run_changes import NO_RUN_CHANGES
+from iotdb_cluster.cluster.metagroup.continuous.steps import (
     ContinuousQueryAdvanced,
     PointsChanged,
     RunNotes,
 )
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import SourceDamaged, pipe_payload
-from iotdb_cluster.cluster.metagroup.derived.run_changes import NO_RUN_CHANGES
-from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingResults, joined_waiting
+from iotdb_cluster.cluster.metagroup.continuous.waiting_results import WaitingResults, joined_waiting
 from iotdb_cluster.cluster.metagroup.expired_times import expiry_in, expiry_of, has_ttl
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan, plan_of
+from iotdb_cluster.cluster.metagroup.pipes.steps import SourceDamaged, pipe_payload
 from iotdb_cluster.cluster.metagroup.query_statements import statement_of
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context

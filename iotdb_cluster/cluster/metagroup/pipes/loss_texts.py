@@ -2,7 +2,7 @@
 
 from datetime import UTC
 
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
 from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.precision import Precision
 

@@ -1,0 +1,1 @@
+"""Schedules continuous queries, and describes them (docs/internals/retention.md)."""

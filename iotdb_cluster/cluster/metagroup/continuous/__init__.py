@@ -1,0 +1,1 @@
+"""What the meta log knows of continuous queries (docs/internals/retention.md)."""

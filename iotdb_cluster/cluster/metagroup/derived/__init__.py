@@ -1,1 +1,0 @@
-"""What the meta log knows of derived data: continuous queries, pipes, and their losses."""

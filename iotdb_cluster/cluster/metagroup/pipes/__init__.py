@@ -1,0 +1,1 @@
+"""What the meta log knows of pipes (docs/internals/pipes.md)."""
