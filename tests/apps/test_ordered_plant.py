@@ -153,7 +153,7 @@ def points_in(table, time_column, device_column=None):
 @pytest.fixture(params=range(2))
 def plant(request, tmp_path, monkeypatch):
     monkeypatch.setattr("iotdb_cluster.server.node.process.store_settings", lambda settings: SETTINGS)
-    monkeypatch.setattr("iotdb_cluster.cluster.datagroup.compaction_timing.FOLD_DELAY_MS", 0)
+    monkeypatch.setattr("iotdb_cluster.cluster.datagroup.flushing.compaction_timing.FOLD_DELAY_MS", 0)
     with one_node(tmp_path / "node") as node:
         plant = Plant(node, seed=request.param)
         for day in [*range(DAYS), LAST_DAY]:

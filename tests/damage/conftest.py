@@ -14,4 +14,4 @@ def server(tmp_path):
 def in_own_directory(tmp_path, monkeypatch):
     """The advised backup goes to a relative path. Folds would replace the files that a test is about to damage."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("iotdb_cluster.cluster.datagroup.compaction_timing.FOLD_DELAY_MS", 10**12)
+    monkeypatch.setattr("iotdb_cluster.cluster.datagroup.flushing.compaction_timing.FOLD_DELAY_MS", 10**12)

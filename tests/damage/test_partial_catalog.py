@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 from iotdb_cluster.cluster.controllers.startup import group_maker
-from iotdb_cluster.cluster.datagroup.flushing import Flusher
+from iotdb_cluster.cluster.datagroup.flushing.jobs import Flusher
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from tests.damage.advice import brought_back
 from tests.damage.faults import flip, remove

@@ -13,7 +13,7 @@ from functools import partial
 
 import numpy as np
 
-from iotdb_cluster.cluster.datagroup.planning import Planner
+from iotdb_cluster.cluster.datagroup.planning.plans import Planner
 from iotdb_cluster.columns.block_rows import divided_by_device, merged_blocks
 from iotdb_cluster.columns.blocks import joined
 from iotdb_cluster.columns.rearrangement import as_tables

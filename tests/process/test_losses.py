@@ -7,7 +7,7 @@ import pytest
 
 from iotdb_cluster.client.admin.series import SeriesReader
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.cluster.datagroup.log_keeping import AWAITED_FACTOR
+from iotdb_cluster.cluster.datagroup.copies.log_keeping import AWAITED_FACTOR
 from iotdb_cluster.errors import RequestError
 from tests.process.clusters import GROUPS, all_written, leader_of_most
 from tests.process.conftest import wait_for

@@ -7,7 +7,7 @@ from contextlib import suppress
 import numpy as np
 import pyarrow as pa
 
-from iotdb_cluster.cluster.datagroup.room import CHECK_INTERVAL_MS, REPORT_VALID_MS
+from iotdb_cluster.cluster.datagroup.flushing.room import CHECK_INTERVAL_MS, REPORT_VALID_MS
 from iotdb_cluster.errors import Busy, RequestError
 from tests.apps.pipe.rig import SOURCE, Site
 from tests.process.clusters import report_of

@@ -23,8 +23,8 @@ from iotdb_cluster.cluster.controllers.purges import PurgeController
 from iotdb_cluster.cluster.controllers.reports import MetaReports, RemovalNotices
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.datagroup.planning.series_limit import SeriesRoom
 from iotdb_cluster.cluster.datagroup.readers import Readers
-from iotdb_cluster.cluster.datagroup.series_limit import SeriesRoom
 from iotdb_cluster.cluster.metagroup.databases.placement import SizeReport, placement_payload
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions

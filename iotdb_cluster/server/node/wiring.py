@@ -17,11 +17,11 @@ from iotdb_cluster.cluster.controllers.repairs.last_copies import LastCopies, ma
 from iotdb_cluster.cluster.controllers.repairs.repair import RepairController
 from iotdb_cluster.cluster.controllers.repairs.start_files import StartFiles
 from iotdb_cluster.cluster.controllers.startup.group_maker import GroupMaker
+from iotdb_cluster.cluster.datagroup.copies.snapshots import SnapshotReceiver, SnapshotSender
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import NodeHooks
+from iotdb_cluster.cluster.datagroup.planning.series_limit import SeriesRoom
 from iotdb_cluster.cluster.datagroup.readers import Readers
-from iotdb_cluster.cluster.datagroup.series_limit import SeriesRoom
-from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver, SnapshotSender
 from iotdb_cluster.cluster.metagroup.member import MetaListener
 from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
 from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions

@@ -5,7 +5,7 @@ from itertools import islice, starmap
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.clocks.guarded_time import guarded_time_ns
-from iotdb_cluster.cluster.datagroup.series_limit import too_many_series
+from iotdb_cluster.cluster.datagroup.planning.series_limit import too_many_series
 from iotdb_cluster.cluster.metagroup.backups import RestoreBegun, encode_step
 from iotdb_cluster.cluster.metagroup.continuous.steps import RulesAdded
 from iotdb_cluster.cluster.metagroup.databases.incarnations import Dropped

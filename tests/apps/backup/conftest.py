@@ -87,7 +87,7 @@ def other(tmp_path):
 @pytest.fixture(autouse=True)
 def no_folds(monkeypatch):
     """Two seconds after a flush, a fold would replace the files whose copies the tests count or damage."""
-    monkeypatch.setattr("iotdb_cluster.cluster.datagroup.compaction_timing.FOLD_DELAY_MS", 10**12)
+    monkeypatch.setattr("iotdb_cluster.cluster.datagroup.flushing.compaction_timing.FOLD_DELAY_MS", 10**12)
 
 
 def fill_plant(server, database="root.plant"):

@@ -458,7 +458,7 @@ def test_files_that_compaction_replaces_during_a_backup_are_not_missed(server, o
             node = server.node._process._node
             (member,) = node.groups
             offered.extend(member.store.files.data_files())
-            monkeypatch.setattr("iotdb_cluster.cluster.datagroup.compaction_timing.FOLD_DELAY_MS", 0)
+            monkeypatch.setattr("iotdb_cluster.cluster.datagroup.flushing.compaction_timing.FOLD_DELAY_MS", 0)
             wait_for(lambda: set(offered) - set(member.store.files.catalog.files), "a fold")
             for each in list(node.offered_files._offers) if has_ended else ():
                 node.offered_files.withdraw(each)

@@ -14,7 +14,7 @@ from iotdb_cluster.apps.copying.calls import ClusterCalls
 from iotdb_cluster.apps.copying.live_database import LiveDatabase
 from iotdb_cluster.apps.copying.watched_writes import WatchedWriter
 from iotdb_cluster.client.connections.logins import Account
-from iotdb_cluster.cluster.datagroup.series_limit import too_many_series
+from iotdb_cluster.cluster.datagroup.planning.series_limit import too_many_series
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
 from iotdb_cluster.server.requests.databases import Databases

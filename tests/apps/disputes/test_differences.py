@@ -11,8 +11,8 @@ import pytest
 from iotdb_cluster.apps.disputes import differences
 from iotdb_cluster.apps.disputes.differences import DifferenceSearch
 from iotdb_cluster.apps.disputes.replicas import Dispute
-from iotdb_cluster.cluster.datagroup import disputed_points
-from iotdb_cluster.cluster.datagroup.disputed_points import digest_page, value_page
+from iotdb_cluster.cluster.datagroup.copies import disputed_points
+from iotdb_cluster.cluster.datagroup.copies.disputed_points import digest_page, value_page
 from iotdb_cluster.protocol.payloads.disputes import Action
 from iotdb_cluster.protocol.payloads.periods import decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record

@@ -7,7 +7,7 @@ from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.controllers.moves.copy_progress import CopyProgress
 from iotdb_cluster.cluster.controllers.moves.move_files import Fetch, MoveCopier, MoveSettings, Pace
 from iotdb_cluster.cluster.controllers.moves.sources import SourceChooser
-from iotdb_cluster.cluster.datagroup.file_offers import FileOffers
+from iotdb_cluster.cluster.datagroup.copies.file_offers import FileOffers
 from iotdb_cluster.pending import drive
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore

@@ -18,8 +18,8 @@ from iotdb_cluster.cluster.controllers.moves.copy_progress import (
 )
 from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.cluster.controllers.moves.sources import SAME_SOURCE_MS
-from iotdb_cluster.cluster.datagroup.file_offers import OfferedMove
-from iotdb_cluster.cluster.datagroup.installs import digest_of
+from iotdb_cluster.cluster.datagroup.copies.file_offers import OfferedMove
+from iotdb_cluster.cluster.datagroup.copies.installs import digest_of
 from iotdb_cluster.cluster.transfer.pull import PULL_BYTES
 from iotdb_cluster.errors import Busy, DiskNearlyFull, OutcomeUnknown, Unreachable
 from iotdb_cluster.protocol.payloads.moves import GroupStep

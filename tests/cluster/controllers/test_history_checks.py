@@ -8,7 +8,7 @@ import pytest
 from iotdb_cluster.clock import Deadline, MonotonicClock
 from iotdb_cluster.cluster.controllers.repairs import history_checks
 from iotdb_cluster.cluster.controllers.repairs.history_checks import HistoryChecks
-from iotdb_cluster.cluster.datagroup.comparison import present_page
+from iotdb_cluster.cluster.datagroup.copies.comparison import present_page
 from iotdb_cluster.errors import MalformedInput, Unreachable
 from iotdb_cluster.pending import Pending, drive
 from iotdb_cluster.protocol.payloads.periods import DisputedTimes, PresentRequest, decode_message
@@ -124,7 +124,7 @@ def replicas(uncompared):
 @pytest.fixture
 def only_saved_checksums(monkeypatch):
     """Files without a checksum are too large to be read during a comparison."""
-    monkeypatch.setattr("iotdb_cluster.cluster.datagroup.comparison.EXACT_READ_BYTES", 0)
+    monkeypatch.setattr("iotdb_cluster.cluster.datagroup.copies.comparison.EXACT_READ_BYTES", 0)
 
 
 def test_a_difference_stays_while_its_times_cannot_be_compared(replicas, only_saved_checksums):

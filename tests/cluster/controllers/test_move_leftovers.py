@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from iotdb_cluster.cluster.controllers.moves.leftovers import READ_INDEX_INTERVAL_MS, MoveLeftovers
-from iotdb_cluster.cluster.datagroup.moves import GroupMoveState
+from iotdb_cluster.cluster.datagroup.copies.moves import GroupMoveState
 from iotdb_cluster.cluster.replication.waiting import NotLeader
 from iotdb_cluster.errors import Busy
 from iotdb_cluster.protocol.payloads.moves import GroupStep, step_payload

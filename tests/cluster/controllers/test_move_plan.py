@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from iotdb_cluster.cluster.datagroup.file_offers import OfferedMove
+from iotdb_cluster.cluster.datagroup.copies.file_offers import OfferedMove
 from iotdb_cluster.cluster.transfer import history_marks, offered_history
 from iotdb_cluster.cluster.transfer.offered_history import OfferedHistory
 from iotdb_cluster.errors import Corruption, MalformedInput, OutcomeUnknown, PathNotFound

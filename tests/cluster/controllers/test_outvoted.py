@@ -7,8 +7,8 @@ import pytest
 from iotdb_cluster.clock import Deadline, MonotonicClock
 from iotdb_cluster.cluster.controllers.repairs import history_checks
 from iotdb_cluster.cluster.controllers.repairs.history_checks import HistoryChecks
-from iotdb_cluster.cluster.datagroup import comparison
-from iotdb_cluster.cluster.datagroup.comparison import present_page
+from iotdb_cluster.cluster.datagroup.copies import comparison
+from iotdb_cluster.cluster.datagroup.copies.comparison import present_page
 from iotdb_cluster.errors import Unreachable
 from iotdb_cluster.pending import drive
 from iotdb_cluster.protocol.payloads.periods import PresentRequest, decode_message

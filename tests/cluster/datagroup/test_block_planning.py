@@ -8,7 +8,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from iotdb_cluster.cluster.datagroup.block_planning import BlockPlanner, _parents_first, mistyped_rows
+from iotdb_cluster.cluster.datagroup.planning.block_planning import BlockPlanner, _parents_first, mistyped_rows
 from iotdb_cluster.columns.blocks import block_column, packed_texts, rows_of
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.values import array_of, converted

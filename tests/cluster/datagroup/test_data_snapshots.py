@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from iotdb_cluster.clock import MonotonicClock
-from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver, SnapshotSender
+from iotdb_cluster.cluster.datagroup.copies.snapshots import SnapshotReceiver, SnapshotSender
 from iotdb_cluster.cluster.raft.events import SnapshotSent
 from iotdb_cluster.errors import Busy, DiskNearlyFull
 from iotdb_cluster.pending import drive

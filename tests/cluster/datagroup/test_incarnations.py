@@ -4,7 +4,7 @@ import pytest
 
 from iotdb_cluster.cluster.datagroup.entries import apply_change, decode_entry
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots
-from iotdb_cluster.cluster.datagroup.planning import Planner
+from iotdb_cluster.cluster.datagroup.planning.plans import Planner
 from iotdb_cluster.errors import MetadataRefused, SlotMoving, StorageGroupUnknown
 from iotdb_cluster.protocol.payloads.incarnations import of_incarnations
 from iotdb_cluster.protocol.payloads.plans import encode_plan

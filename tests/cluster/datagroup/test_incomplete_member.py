@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.cluster.datagroup.installs import LoggedInstall
+from iotdb_cluster.cluster.datagroup.copies.installs import LoggedInstall
 from iotdb_cluster.errors import Busy, DiskNearlyFull
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.types.identity import EntryId

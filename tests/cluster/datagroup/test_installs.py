@@ -1,6 +1,6 @@
 """A member finds each install of its log, also if the log holds several of one move."""
 
-from iotdb_cluster.cluster.datagroup.installs import LoggedInstalls, digest_of
+from iotdb_cluster.cluster.datagroup.copies.installs import LoggedInstalls, digest_of
 from iotdb_cluster.cluster.raft.log import RaftLog
 from iotdb_cluster.protocol.payloads.moves import GroupStep, step_payload
 from iotdb_cluster.topology.moves import MoveStep

@@ -4,13 +4,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from iotdb_cluster.cluster.datagroup.compaction_timing import (
+from iotdb_cluster.cluster.datagroup.flushing.compaction_timing import (
     FOLD_DELAY_MS,
     SWEEP_INTERVAL_MS,
     CompactionTiming,
     Search,
 )
-from iotdb_cluster.cluster.datagroup.flush_timing import FlushReason, FlushTiming
+from iotdb_cluster.cluster.datagroup.flushing.flush_timing import FlushReason, FlushTiming
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.background_time import CREDIT_MS, TIME_SHARE, BackgroundTime, Work
 from iotdb_cluster.types.helpers.sizes import MIB

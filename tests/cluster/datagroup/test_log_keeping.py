@@ -6,8 +6,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from iotdb_cluster.cluster.datagroup import log_keeping
-from iotdb_cluster.cluster.datagroup.log_keeping import CHECK_INTERVAL_MS, DEPOSED_MS, LogKeeper
+from iotdb_cluster.cluster.datagroup.copies import log_keeping
+from iotdb_cluster.cluster.datagroup.copies.log_keeping import CHECK_INTERVAL_MS, DEPOSED_MS, LogKeeper
 from iotdb_cluster.cluster.raft.events import Compact
 from iotdb_cluster.cluster.raft.log import RaftLog
 from iotdb_cluster.types.entries import Entry

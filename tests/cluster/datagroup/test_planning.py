@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.cluster.datagroup.planning import Planner, check_target
+from iotdb_cluster.cluster.datagroup.planning.plans import Planner, check_target
 from iotdb_cluster.columns.blocks import packed_texts
 from iotdb_cluster.errors import (
     BlockMustBeSplit,

@@ -8,7 +8,7 @@ import pytest
 
 from iotdb_cluster.cluster.datagroup.entries import apply_change, decode_entry
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots
-from iotdb_cluster.cluster.datagroup.prepared_forms import PreparedForms
+from iotdb_cluster.cluster.datagroup.planning.prepared_forms import PreparedForms
 from iotdb_cluster.errors import RequestError, UnreadableEntry
 from iotdb_cluster.protocol.payloads.incarnations import of_incarnations
 from iotdb_cluster.protocol.payloads.moves import GroupStep, in_slots

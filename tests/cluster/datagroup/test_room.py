@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from iotdb_cluster.cluster.datagroup.room import DiskRoom
+from iotdb_cluster.cluster.datagroup.flushing.room import DiskRoom
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.helpers.sizes import MIB
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.cluster.datagroup.series_limit import Allowance
+from iotdb_cluster.cluster.datagroup.planning.series_limit import Allowance
 from iotdb_cluster.errors import TooManySeries
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.storage.timeseries.schema.growth import SchemaGrowth

@@ -6,10 +6,10 @@ from random import Random
 
 import pytest
 
-from iotdb_cluster.cluster.datagroup.block_planning import BlockPlanner
-from iotdb_cluster.cluster.datagroup.planning import Planner
-from iotdb_cluster.cluster.datagroup.sparse_planning import SparsePlanner
-from iotdb_cluster.cluster.datagroup.sparse_text_planning import SparseTextPlanner
+from iotdb_cluster.cluster.datagroup.planning.block_planning import BlockPlanner
+from iotdb_cluster.cluster.datagroup.planning.plans import Planner
+from iotdb_cluster.cluster.datagroup.planning.sparse_planning import SparsePlanner
+from iotdb_cluster.cluster.datagroup.planning.sparse_text_planning import SparseTextPlanner
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.server.requests.ingest.layout import blocks_of_rows
 from iotdb_cluster.storage.timeseries.schema.tree import device_kinds

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from iotdb_cluster.clock import MonotonicClock
-from iotdb_cluster.cluster.datagroup.copy_attempt import CopyAttempt
+from iotdb_cluster.cluster.datagroup.copies.copy_attempt import CopyAttempt
 from iotdb_cluster.cluster.transfer.copy_limit import CopyDeclined
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import DiskNearlyFull, FileDamaged, OutcomeUnknown, RequestError

@@ -8,7 +8,7 @@ from contextlib import suppress
 import pytest
 from thriftpy2.transport import TTransportException
 
-from iotdb_cluster.cluster.datagroup import room
+from iotdb_cluster.cluster.datagroup.flushing import room
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.types.plans import DeletePlan, InsertPlan

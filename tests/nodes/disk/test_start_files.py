@@ -21,7 +21,7 @@ def frequent_checks(monkeypatch):
 @pytest.fixture
 def server(tmp_path, monkeypatch):
     """A node with each kind of file, and with series and points that only its log has."""
-    monkeypatch.setattr("iotdb_cluster.cluster.datagroup.compaction_timing.FOLD_DELAY_MS", 10**12)
+    monkeypatch.setattr("iotdb_cluster.cluster.datagroup.flushing.compaction_timing.FOLD_DELAY_MS", 10**12)
     with one_node(tmp_path, log_keep_entries=16) as node:
         server = Server(node.client_address, node)
         server.sql(*(f"SET TTL TO root.other.** {days}d" for days in range(1, 17)))

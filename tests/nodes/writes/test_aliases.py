@@ -118,7 +118,9 @@ def test_status_reports_a_series_that_hides_an_alias_until_it_is_merged(node, se
     session.insert_row(prefix, 1, ["temp"], [1.5])
     assert [] == messages()
     with monkeypatch.context() as earlier_release:
-        earlier_release.setattr("iotdb_cluster.cluster.datagroup.planning.plan_without_aliases", lambda plan, _: plan)
+        earlier_release.setattr(
+            "iotdb_cluster.cluster.datagroup.planning.plans.plan_without_aliases", lambda plan, _: plan
+        )
         session.insert_row(prefix, 2, ["temp"], [2.5])
     session.insert_row(prefix, 3, ["temp"], [3.5])
 

@@ -8,9 +8,9 @@ from types import SimpleNamespace
 import pytest
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.cluster.datagroup import creation_steps
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.datagroup.planning import Planner
+from iotdb_cluster.cluster.datagroup.planning import creation_steps
+from iotdb_cluster.cluster.datagroup.planning.plans import Planner
 from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.protocol.rpc import connection
 from iotdb_cluster.server.requests import databases, regions

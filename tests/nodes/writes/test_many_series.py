@@ -5,8 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.cluster.datagroup import creation_steps, series_limit
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.datagroup.planning import creation_steps, series_limit
 from iotdb_cluster.errors import RequestError, RowsRefused
 from iotdb_cluster.server.requests.ingest import steps
 from iotdb_cluster.types.helpers.sizes import MIB

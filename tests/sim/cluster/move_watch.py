@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from iotdb_cluster.cluster.datagroup.installs import digest_of
+from iotdb_cluster.cluster.datagroup.copies.installs import digest_of
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads.moves import GroupStep, install_in, read_step

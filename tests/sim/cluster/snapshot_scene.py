@@ -2,7 +2,7 @@
 
 from unittest.mock import patch
 
-from iotdb_cluster.cluster.datagroup.log_keeping import AWAITED_FACTOR
+from iotdb_cluster.cluster.datagroup.copies.log_keeping import AWAITED_FACTOR
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.world import Violated

@@ -22,7 +22,7 @@ KINDS = {
     "node/summary_keeper.py": "summaries",
     "repairs/file_checks.py": "checks",
     "repairs/history_checks.py": "checksums",
-    "datagroup/comparison.py": "comparisons",
+    "datagroup/copies/comparison.py": "comparisons",
     "requests/continuous/": "continuous queries",
 }
 """The code by which a stack shows its kind of work. If it has several, the last of this table counts."""

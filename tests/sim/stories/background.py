@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from math import inf
 from unittest.mock import patch
 
-from iotdb_cluster.cluster.datagroup.room import CHECK_INTERVAL_MS, REPORT_VALID_MS
+from iotdb_cluster.cluster.datagroup.flushing.room import CHECK_INTERVAL_MS, REPORT_VALID_MS
 from iotdb_cluster.server.query.scan.summaries.upkeep import write_next_summary
 from iotdb_cluster.storage.timeseries.jobs import partition_work
 from iotdb_cluster.storage.timeseries.jobs.folds import FoldPolicy

@@ -5,7 +5,7 @@ from dataclasses import replace
 import numpy as np
 
 from iotdb_cluster.client.internal_session import InternalSession
-from iotdb_cluster.cluster.datagroup.compaction_timing import FOLD_DELAY_MS
+from iotdb_cluster.cluster.datagroup.flushing.compaction_timing import FOLD_DELAY_MS
 from iotdb_cluster.health.checks import find_problems
 from iotdb_cluster.health.problem import Severity
 from iotdb_cluster.health.survey import HealthSurvey

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from functools import partial
 
-from iotdb_cluster.cluster.datagroup.room import CHECK_INTERVAL_MS, REPORT_VALID_MS
+from iotdb_cluster.cluster.datagroup.flushing.room import CHECK_INTERVAL_MS, REPORT_VALID_MS
 from iotdb_cluster.storage.timeseries.history.periods import periods_of
 from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.formats import NEWEST_FORMAT

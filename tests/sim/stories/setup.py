@@ -6,7 +6,7 @@ from math import inf
 from random import Random
 from unittest.mock import patch
 
-from iotdb_cluster.cluster.datagroup import log_keeping
+from iotdb_cluster.cluster.datagroup.copies import log_keeping
 from iotdb_cluster.columns import sparse
 from iotdb_cluster.storage.timeseries.jobs import folds
 from iotdb_cluster.storage.timeseries.ordering import planning

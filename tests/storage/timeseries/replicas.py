@@ -4,8 +4,8 @@ import contextlib
 from types import SimpleNamespace
 
 from iotdb_cluster.clock import MonotonicClock
-from iotdb_cluster.cluster.datagroup.copy_attempt import CopyAttempt
-from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender
+from iotdb_cluster.cluster.datagroup.copies.copy_attempt import CopyAttempt
+from iotdb_cluster.cluster.datagroup.copies.snapshots import SnapshotSender
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import OutcomeUnknown, RequestError

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from iotdb_cluster.clock import MonotonicClock
-from iotdb_cluster.cluster.datagroup.copy_attempt import CopyAttempt
+from iotdb_cluster.cluster.datagroup.copies.copy_attempt import CopyAttempt
 from iotdb_cluster.cluster.transfer.range_sources import RangeUnavailable, at_hand
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import PathNotFound

@@ -7,8 +7,8 @@ import structlog
 
 from iotdb_cluster.cluster.controllers.leaders.next_leaders import Candidate, Fitness, Reason, choose_next_leader
 from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
+from iotdb_cluster.cluster.datagroup.flushing.room import REPORT_VALID_MS
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.datagroup.room import REPORT_VALID_MS
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.raft.core import Raft
 from iotdb_cluster.cluster.raft.events import TransferLeadership

@@ -17,7 +17,7 @@ from iotdb_cluster.cluster.controllers.leaders.disk_watch import DiskWatch
 from iotdb_cluster.cluster.controllers.leaders.link_watch import LinkWatch
 from iotdb_cluster.cluster.controllers.leaders.pause import LeadingPause
 from iotdb_cluster.cluster.controllers.members.series_fit import SeriesFit
-from iotdb_cluster.cluster.datagroup.series_limit import SeriesRoom
+from iotdb_cluster.cluster.datagroup.planning.series_limit import SeriesRoom
 from iotdb_cluster.cluster.replication.context import PROBE_ROUND_MS, Context
 from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.helpers.sizes import MIB

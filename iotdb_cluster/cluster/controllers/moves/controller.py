@@ -3,8 +3,8 @@
 from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
 from iotdb_cluster.cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.cluster.controllers.reports import MetaReports, RepeatLimit
+from iotdb_cluster.cluster.datagroup.copies.moves import INSTALL_WAIT_MS
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.datagroup.moves import INSTALL_WAIT_MS
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.replication.context import Context

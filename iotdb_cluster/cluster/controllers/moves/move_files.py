@@ -10,8 +10,8 @@ import structlog
 from iotdb_cluster.cluster.controllers.moves.copy_progress import CopyActivity, CopyProgress, PlannedOffer
 from iotdb_cluster.cluster.controllers.moves.move_plan import MovePlan
 from iotdb_cluster.cluster.controllers.moves.sources import MoveSource
+from iotdb_cluster.cluster.datagroup.flushing.room import copy_floor_bytes
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.earlier_files import EarlierFiles
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles

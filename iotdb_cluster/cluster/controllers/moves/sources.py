@@ -11,9 +11,9 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.drop_leftovers import check_offer
 from iotdb_cluster.cluster.controllers.moves.copy_progress import CopyProgress
 from iotdb_cluster.cluster.controllers.repairs.last_copies import unreported_losses
-from iotdb_cluster.cluster.datagroup.file_offers import OfferedMove
+from iotdb_cluster.cluster.datagroup.copies.file_offers import OfferedMove
+from iotdb_cluster.cluster.datagroup.copies.installs import digest_of
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
-from iotdb_cluster.cluster.datagroup.installs import digest_of
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView

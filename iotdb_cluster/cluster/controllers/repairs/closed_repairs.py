@@ -11,7 +11,7 @@ from iotdb_cluster.cluster.controllers.startup.group_maker import (
     last_dropped,
     store_directory,
 )
-from iotdb_cluster.cluster.datagroup.snapshots import other_members
+from iotdb_cluster.cluster.datagroup.copies.snapshots import other_members
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import Corruption, FileDamaged, UnknownGroup
 from iotdb_cluster.pending import Pending

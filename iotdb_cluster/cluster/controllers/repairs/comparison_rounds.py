@@ -10,7 +10,7 @@ from typing import NamedTuple
 import structlog
 
 from iotdb_cluster.cluster.controllers.repairs.whole_periods import compare_whole_periods
-from iotdb_cluster.cluster.datagroup.comparison import LOGGED_RANGES, compare_with
+from iotdb_cluster.cluster.datagroup.copies.comparison import LOGGED_RANGES, compare_with
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import Busy, DiskNearlyFull, FileDamaged, RequestError
 from iotdb_cluster.storage.timeseries.parquet.aside import keep_aside

@@ -12,9 +12,9 @@ from iotdb_cluster.cluster.controllers.startup.group_maker import (
     GroupMaker,
     committed_in,
 )
-from iotdb_cluster.cluster.datagroup.copy_attempt import CheckFetched, CopyAttempt
+from iotdb_cluster.cluster.datagroup.copies.copy_attempt import CheckFetched, CopyAttempt
+from iotdb_cluster.cluster.datagroup.copies.installs import last_install
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
-from iotdb_cluster.cluster.datagroup.installs import last_install
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.range_sources import Helper
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory

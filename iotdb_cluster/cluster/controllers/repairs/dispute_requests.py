@@ -5,7 +5,7 @@ from threading import Lock
 from typing import NamedTuple
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.datagroup.disputed_points import digest_page, value_page
+from iotdb_cluster.cluster.datagroup.copies.disputed_points import digest_page, value_page
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import Busy, MalformedInput, NoReplica, RequestError

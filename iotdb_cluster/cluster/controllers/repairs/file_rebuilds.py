@@ -5,9 +5,9 @@ from dataclasses import replace
 from functools import partial
 
 from iotdb_cluster.cluster.controllers.repairs.range_offers import RangeOffers
-from iotdb_cluster.cluster.datagroup.copy_attempt import CheckFetched, StagedCopy
+from iotdb_cluster.cluster.datagroup.copies.copy_attempt import CheckFetched, StagedCopy
+from iotdb_cluster.cluster.datagroup.flushing.room import copy_floor_bytes
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
 from iotdb_cluster.cluster.transfer.copy_plan import plan_copy, staged_name
 from iotdb_cluster.cluster.transfer.pull import PULL_BYTES, RateLimit, SpaceLimit, pull_file
 from iotdb_cluster.cluster.transfer.staging import StagingArea

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 
 import structlog
 
+from iotdb_cluster.cluster.datagroup.copies.snapshots import SnapshotReceiver
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.pending import backoff_ms

@@ -8,10 +8,10 @@ group, where all nodes find it.
 import structlog
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.datagroup.copies.logged_rows import apply_own_log
+from iotdb_cluster.cluster.datagroup.flushing.room import copy_floor_bytes
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
-from iotdb_cluster.cluster.datagroup.logged_rows import apply_own_log
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
 from iotdb_cluster.cluster.metagroup.continuous.incomplete_ranges import IncompleteRecord
 from iotdb_cluster.cluster.metagroup.member import plan_of
 from iotdb_cluster.cluster.metagroup.pipes.steps import SourceDamaged, pipe_payload

@@ -25,10 +25,10 @@ from iotdb_cluster.cluster.controllers.repairs.range_search import RangeSearch
 from iotdb_cluster.cluster.controllers.startup.group_maker import (
     GroupMaker,
 )
-from iotdb_cluster.cluster.datagroup.copy_attempt import StagedCopy
+from iotdb_cluster.cluster.datagroup.copies.copy_attempt import StagedCopy
+from iotdb_cluster.cluster.datagroup.flushing.room import copy_floor_bytes
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
 from iotdb_cluster.cluster.raft.events import TransferLeadership
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.pull import SpaceLimit

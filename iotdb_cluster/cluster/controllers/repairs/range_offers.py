@@ -21,7 +21,7 @@ from iotdb_cluster.cluster.controllers.repairs.aligned_offers import (
     offers_at_one_entry,
     own_offer,
 )
-from iotdb_cluster.cluster.datagroup.copy_attempt import wait_for_job
+from iotdb_cluster.cluster.datagroup.copies.copy_attempt import wait_for_job
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.transfer.range_sources import RangeSources, at_hand
 from iotdb_cluster.cluster.transfer.rebuild_inputs import rebuild_from

@@ -4,10 +4,10 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, fields, replace
 
+from iotdb_cluster.cluster.datagroup.copies.installs import last_install
+from iotdb_cluster.cluster.datagroup.copies.moves import prepare_installs
 from iotdb_cluster.cluster.datagroup.held_slots import slots_in
-from iotdb_cluster.cluster.datagroup.installs import last_install
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember, NodeHooks
-from iotdb_cluster.cluster.datagroup.moves import prepare_installs
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember, MetaListener
 from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap, bootstrap_of, nodes_named_by
 from iotdb_cluster.cluster.metagroup.snapshot import MetaImage, decode_image

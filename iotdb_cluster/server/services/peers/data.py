@@ -5,7 +5,7 @@ from contextlib import closing
 from typing import Any
 
 from iotdb_cluster.cluster.controllers.moves.sources import offer_move
-from iotdb_cluster.cluster.datagroup.comparison import present_page
+from iotdb_cluster.cluster.datagroup.copies.comparison import present_page
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.raft.events import CommitReported
 from iotdb_cluster.cluster.replication.runtime import unknown_group

@@ -15,7 +15,7 @@ from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
 from iotdb_cluster.cluster.controllers.own_node import OwnNode
 from iotdb_cluster.cluster.controllers.repairs.dispute_requests import DisputeRequests
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.datagroup.planning import check_target
+from iotdb_cluster.cluster.datagroup.planning.plans import check_target
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.cluster.metagroup.peers.clones import confirm_caller
 from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions

@@ -10,9 +10,9 @@ from typing import Any
 import numpy as np
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.datagroup.log_keeping import LogKeeper
+from iotdb_cluster.cluster.datagroup.copies.log_keeping import LogKeeper
+from iotdb_cluster.cluster.datagroup.copies.snapshots import SnapshotReceiver
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver
 from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.raft import effects as fx
 from iotdb_cluster.cluster.raft.events import Compact

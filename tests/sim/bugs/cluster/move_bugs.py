@@ -7,10 +7,10 @@ from typing import Any
 from iotdb_cluster.cluster.controllers.moves import controller as move_controller
 from iotdb_cluster.cluster.controllers.moves.copy_progress import CopyProgress
 from iotdb_cluster.cluster.controllers.moves.sources import MoveSource, SourceChooser
-from iotdb_cluster.cluster.datagroup.file_offers import FileOffers
+from iotdb_cluster.cluster.datagroup.copies.file_offers import FileOffers
+from iotdb_cluster.cluster.datagroup.copies.installs import LoggedInstalls
+from iotdb_cluster.cluster.datagroup.copies.moves import GroupMoveState
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots
-from iotdb_cluster.cluster.datagroup.installs import LoggedInstalls
-from iotdb_cluster.cluster.datagroup.moves import GroupMoveState
 from iotdb_cluster.cluster.raft.messages import AppendRequest
 from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.protocol.payloads.moves import GroupStep, named_slots

@@ -2,7 +2,8 @@
 
 from dataclasses import replace
 
-from iotdb_cluster.cluster.datagroup import held_slots, moves
+from iotdb_cluster.cluster.datagroup import held_slots
+from iotdb_cluster.cluster.datagroup.copies import moves
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots, check_served
 from iotdb_cluster.storage.timeseries import store_jobs, store_moves
 from iotdb_cluster.storage.timeseries.jobs.move_content import of_buckets

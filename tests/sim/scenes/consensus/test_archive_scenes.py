@@ -7,8 +7,8 @@ from random import Random
 import pytest
 
 from iotdb_cluster import settings
-from iotdb_cluster.cluster.datagroup import log_keeping
-from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender
+from iotdb_cluster.cluster.datagroup.copies import log_keeping
+from iotdb_cluster.cluster.datagroup.copies.snapshots import SnapshotSender
 from iotdb_cluster.cluster.replication.waiting import Proposal
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.entries import EntryKind, Payload

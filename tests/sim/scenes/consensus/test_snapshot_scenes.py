@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from iotdb_cluster.cluster.datagroup.copy_attempt import CopyAttempt
+from iotdb_cluster.cluster.datagroup.copies.copy_attempt import CopyAttempt
+from iotdb_cluster.cluster.datagroup.copies.snapshots import SnapshotSender
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender
 from iotdb_cluster.errors import DiskNearlyFull
 from iotdb_cluster.storage.timeseries.jobs.job import Job
 from tests.sim.cluster.scene import Scene

@@ -8,9 +8,9 @@ from rich.console import Console
 from iotdb_cluster import settings
 from iotdb_cluster.cli.status_tables import show_notices
 from iotdb_cluster.client.admin.status import merge_reports
-from iotdb_cluster.cluster.datagroup import log_keeping, way_back
-from iotdb_cluster.cluster.datagroup.archive_sending import ArchiveSender
-from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver
+from iotdb_cluster.cluster.datagroup.copies import log_keeping, way_back
+from iotdb_cluster.cluster.datagroup.copies.archive_sending import ArchiveSender
+from iotdb_cluster.cluster.datagroup.copies.snapshots import SnapshotReceiver
 from iotdb_cluster.cluster.transfer import copy_limit
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.errors import Busy, DiskNearlyFull

@@ -2,8 +2,8 @@
 
 import pytest
 
-from iotdb_cluster.cluster.datagroup import creation_steps
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.datagroup.planning import creation_steps
 from iotdb_cluster.cluster.replication.waiting import NotLeader
 from tests.sim.cluster.query_scene import QueryScene
 from tests.sim.cluster.two_sites import TwoSites

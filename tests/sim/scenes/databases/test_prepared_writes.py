@@ -15,7 +15,7 @@ from unittest.mock import patch
 
 import pytest
 
-from iotdb_cluster.cluster.datagroup.prepared_forms import CheckedWrite
+from iotdb_cluster.cluster.datagroup.planning.prepared_forms import CheckedWrite
 from iotdb_cluster.cluster.replication.waiting import WaitingProposals
 from iotdb_cluster.protocol.payloads.incarnations import of_incarnations
 from iotdb_cluster.protocol.payloads.plans import encode_plan

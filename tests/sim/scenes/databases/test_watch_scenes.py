@@ -4,7 +4,7 @@ from unittest.mock import patch
 
 import pytest
 
-from iotdb_cluster.cluster.datagroup.log_keeping import AWAITED_FACTOR
+from iotdb_cluster.cluster.datagroup.copies.log_keeping import AWAITED_FACTOR
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import ChangeRunning
 from iotdb_cluster.server.requests.watches import DatabaseWatch

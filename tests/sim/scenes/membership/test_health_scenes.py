@@ -6,9 +6,9 @@ import pytest
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.repairs import repair
-from iotdb_cluster.cluster.datagroup.flush_timing import FlushReason, FlushTiming
-from iotdb_cluster.cluster.datagroup.room import DiskRoom
-from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver
+from iotdb_cluster.cluster.datagroup.copies.snapshots import SnapshotReceiver
+from iotdb_cluster.cluster.datagroup.flushing.flush_timing import FlushReason, FlushTiming
+from iotdb_cluster.cluster.datagroup.flushing.room import DiskRoom
 from iotdb_cluster.cluster.raft.events import TransferLeadership
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.cluster.transfer.pull import RateLimit
@@ -294,7 +294,7 @@ def test_a_move_is_stuck_while_flushes_leave_its_source_no_time_to_divide_its_fi
 @pytest.mark.long
 def test_a_member_that_copies_later_than_the_majority_is_only_a_warning_unless_it_was_restarted(monkeypatch):
     # Both groups wait a while for a late member. These waits must be as far below the limit as they really are.
-    monkeypatch.setattr("iotdb_cluster.cluster.datagroup.moves.INSTALL_WAIT_MS", STUCK_MS // 6)
+    monkeypatch.setattr("iotdb_cluster.cluster.datagroup.copies.moves.INSTALL_WAIT_MS", STUCK_MS // 6)
     monkeypatch.setattr("iotdb_cluster.cluster.controllers.moves.controller.RELEASE_WAIT_MS", STUCK_MS // 3)
     scene = with_files(MovingScene())
     operator, target = Operator(scene), add_until_slots_move(scene).node.context.me.identifier

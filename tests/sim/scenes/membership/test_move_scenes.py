@@ -6,8 +6,8 @@ from dataclasses import replace
 import pytest
 
 from iotdb_cluster.cluster.controllers.repairs import repair
+from iotdb_cluster.cluster.datagroup.copies.snapshots import SnapshotReceiver
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver
 from iotdb_cluster.errors import Busy, RequestError, SlotMoving
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.scan.catalog import CatalogReader

@@ -8,7 +8,7 @@ import pytest
 from iotdb_cluster.apps.disputes.replicas import Replicas
 from iotdb_cluster.apps.disputes.resolution import Resolution
 from iotdb_cluster.cluster.controllers.repairs import choices, repair, whole_periods
-from iotdb_cluster.cluster.datagroup.flushing import Flusher
+from iotdb_cluster.cluster.datagroup.flushing.jobs import Flusher
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
 from iotdb_cluster.errors import Busy, CommandRefused
 from tests.sim.cluster.disputes import plant_wrong_value, shown_differences, take_side

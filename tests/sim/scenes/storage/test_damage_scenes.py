@@ -5,9 +5,9 @@ from collections.abc import Callable
 import pytest
 
 from iotdb_cluster.cluster.controllers.repairs import repair
-from iotdb_cluster.cluster.datagroup.flushing import Flusher
+from iotdb_cluster.cluster.datagroup.copies.log_keeping import AWAITED_FACTOR
+from iotdb_cluster.cluster.datagroup.flushing.jobs import Flusher
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
-from iotdb_cluster.cluster.datagroup.log_keeping import AWAITED_FACTOR
 from iotdb_cluster.types.identity import GroupId
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.node import SimNode

@@ -4,7 +4,7 @@ from collections import defaultdict
 
 import pytest
 
-from iotdb_cluster.cluster.datagroup import compaction_timing
+from iotdb_cluster.cluster.datagroup.flushing import compaction_timing
 from iotdb_cluster.storage.timeseries.jobs.flush import FlushJob
 from iotdb_cluster.storage.timeseries.store_jobs import StoreJobs
 from iotdb_cluster.system.background_time import CREDIT_MS, TIME_SHARE, Work

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.cluster.datagroup.copy_attempt import CopyAttempt
-from iotdb_cluster.cluster.datagroup.flushing import Flusher
-from iotdb_cluster.cluster.datagroup.room import STANDSTILL_MS
+from iotdb_cluster.cluster.datagroup.copies.copy_attempt import CopyAttempt
+from iotdb_cluster.cluster.datagroup.flushing.jobs import Flusher
+from iotdb_cluster.cluster.datagroup.flushing.room import STANDSTILL_MS
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
 from iotdb_cluster.storage.timeseries.jobs.job import file_name
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE

@@ -8,7 +8,7 @@ import pytest
 from iotdb_cluster.cluster.controllers.members import replicas
 from iotdb_cluster.cluster.controllers.repairs import history_checks
 from iotdb_cluster.cluster.controllers.repairs.last_copies import LastCopies
-from iotdb_cluster.cluster.datagroup.flushing import Flusher
+from iotdb_cluster.cluster.datagroup.flushing.jobs import Flusher
 from iotdb_cluster.cluster.metagroup.member import plan_of
 from iotdb_cluster.protocol.payloads.moves import intend_payload
 from iotdb_cluster.storage.logstore.journal import Journal

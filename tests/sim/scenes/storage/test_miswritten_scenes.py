@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock, patch
 import pytest
 
 from iotdb_cluster.cluster.controllers.repairs import repair
-from iotdb_cluster.cluster.datagroup.flushing import Flusher
+from iotdb_cluster.cluster.datagroup.flushing.jobs import Flusher
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.scenes.membership.test_health_scenes import Operator

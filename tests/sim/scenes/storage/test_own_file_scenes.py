@@ -5,9 +5,9 @@ from random import Random
 import pytest
 
 from iotdb_cluster.cluster.controllers.moves import move_files
-from iotdb_cluster.cluster.datagroup.copy_attempt import CopyAttempt
-from iotdb_cluster.cluster.datagroup.room import DiskRoom
-from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender
+from iotdb_cluster.cluster.datagroup.copies.copy_attempt import CopyAttempt
+from iotdb_cluster.cluster.datagroup.copies.snapshots import SnapshotSender
+from iotdb_cluster.cluster.datagroup.flushing.room import DiskRoom
 from tests.sim.cluster.spread_scene import SpreadScene
 
 pytestmark = pytest.mark.slow

@@ -7,8 +7,8 @@ import pytest
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.repairs import repair
-from iotdb_cluster.cluster.datagroup.file_offers import FileOffers
-from iotdb_cluster.cluster.datagroup.flushing import Flusher
+from iotdb_cluster.cluster.datagroup.copies.file_offers import FileOffers
+from iotdb_cluster.cluster.datagroup.flushing.jobs import Flusher
 from iotdb_cluster.cluster.transfer.range_sources import RangeUnavailable
 from iotdb_cluster.pending import pause
 from iotdb_cluster.storage.timeseries.jobs.check import set_aside

@@ -13,7 +13,7 @@ from iotdb_cluster.apps.backup.restores import Restorer
 from iotdb_cluster.apps.backup.sources import RunningCluster
 from iotdb_cluster.apps.copying import write_calls
 from iotdb_cluster.client.connections.statuses import is_transient, typed
-from iotdb_cluster.cluster.datagroup.file_offers import FileOffers
+from iotdb_cluster.cluster.datagroup.copies.file_offers import FileOffers
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import OutcomeUnknown, RemoteError, Unreachable
 from tests.sim.bugs.fit import FitCheck

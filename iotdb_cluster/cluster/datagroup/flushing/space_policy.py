@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from iotdb_cluster.clock import Clock
-from iotdb_cluster.cluster.datagroup.snapshots import Member
+from iotdb_cluster.cluster.datagroup.copies.snapshots import Member
 from iotdb_cluster.errors import DiskNearlyFull
 from iotdb_cluster.storage.timeseries.jobs.job import Job
 from iotdb_cluster.types.disk import Wait, WaitingSpace

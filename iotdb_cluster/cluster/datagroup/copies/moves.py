@@ -6,11 +6,11 @@ from typing import Protocol
 
 import structlog
 
-from iotdb_cluster.cluster.datagroup import snapshots
+from iotdb_cluster.cluster.datagroup.copies import snapshots
+from iotdb_cluster.cluster.datagroup.copies.installs import LoggedInstalls
 from iotdb_cluster.cluster.datagroup.entries import apply_change, installed_content, staged_content
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots, check_served
-from iotdb_cluster.cluster.datagroup.installs import LoggedInstalls
-from iotdb_cluster.cluster.datagroup.planning import CLOSE_FILE
+from iotdb_cluster.cluster.datagroup.planning.plans import CLOSE_FILE
 from iotdb_cluster.cluster.raft.messages import AppendRequest
 from iotdb_cluster.cluster.transfer.offered_history import OfferedHistory
 from iotdb_cluster.cluster.transfer.offers import Offer

@@ -3,8 +3,8 @@
 from enum import Enum
 from typing import Protocol
 
-from iotdb_cluster.cluster.datagroup import snapshots
-from iotdb_cluster.cluster.datagroup.space_policy import SpacePolicy
+from iotdb_cluster.cluster.datagroup.copies import snapshots
+from iotdb_cluster.cluster.datagroup.flushing.space_policy import SpacePolicy
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import EntryId
 

@@ -4,9 +4,9 @@ from typing import Protocol
 
 import structlog
 
-from iotdb_cluster.cluster.datagroup import snapshots
-from iotdb_cluster.cluster.datagroup.installs import LoggedInstalls
-from iotdb_cluster.cluster.datagroup.way_back import is_worth_a_flush
+from iotdb_cluster.cluster.datagroup.copies import snapshots
+from iotdb_cluster.cluster.datagroup.copies.installs import LoggedInstalls
+from iotdb_cluster.cluster.datagroup.copies.way_back import is_worth_a_flush
 from iotdb_cluster.cluster.raft.events import Compact, Event
 from iotdb_cluster.storage.logstore.archive import EntryRun, LogArchive
 from iotdb_cluster.types.helpers.sizes import MIB

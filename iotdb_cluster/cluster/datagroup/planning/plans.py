@@ -8,14 +8,14 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import cast
 
-from iotdb_cluster.cluster.datagroup.aliases import AliasLookup, block_without_aliases, plan_without_aliases
-from iotdb_cluster.cluster.datagroup.block_planning import BlockPlanner, PreparedBlock, SeriesLookup
 from iotdb_cluster.cluster.datagroup.entries import routed
 from iotdb_cluster.cluster.datagroup.incarnations import other_incarnation
-from iotdb_cluster.cluster.datagroup.series_limit import NO_LIMIT, Allowance, SeriesBudget
-from iotdb_cluster.cluster.datagroup.sparse_planning import SparsePlanner
-from iotdb_cluster.cluster.datagroup.sparse_text_planning import SparseTextPlanner
-from iotdb_cluster.cluster.datagroup.widened_fields import Kinds, wide_creations, with_created
+from iotdb_cluster.cluster.datagroup.planning.aliases import AliasLookup, block_without_aliases, plan_without_aliases
+from iotdb_cluster.cluster.datagroup.planning.block_planning import BlockPlanner, PreparedBlock, SeriesLookup
+from iotdb_cluster.cluster.datagroup.planning.series_limit import NO_LIMIT, Allowance, SeriesBudget
+from iotdb_cluster.cluster.datagroup.planning.sparse_planning import SparsePlanner
+from iotdb_cluster.cluster.datagroup.planning.sparse_text_planning import SparseTextPlanner
+from iotdb_cluster.cluster.datagroup.planning.widened_fields import Kinds, wide_creations, with_created
 from iotdb_cluster.cluster.replication.waiting import Outcome
 from iotdb_cluster.columns.blocks import packed_texts
 from iotdb_cluster.columns.tablets import block_of_tablet, names_of

@@ -19,7 +19,7 @@ from functools import partial
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
+from iotdb_cluster.cluster.datagroup.flushing.room import copy_floor_bytes
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.copy_limit import CopyLimit
 from iotdb_cluster.cluster.transfer.copy_plan import CopyPlan, Holding, plan_copy

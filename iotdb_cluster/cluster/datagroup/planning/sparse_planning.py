@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from iotdb_cluster.cluster.datagroup.block_planning import (
+from iotdb_cluster.cluster.datagroup.planning.block_planning import (
     BasePlanner,
     PreparedBlock,
     SeriesLookup,

@@ -5,10 +5,10 @@ from threading import Lock
 from typing import NamedTuple, Protocol
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.datagroup import flushing
+from iotdb_cluster.cluster.datagroup.copies.snapshots import SnapshotSender, file_snapshots
 from iotdb_cluster.cluster.datagroup.entries import staged_content
-from iotdb_cluster.cluster.datagroup.flushing import Flusher
-from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender, file_snapshots
+from iotdb_cluster.cluster.datagroup.flushing import jobs
+from iotdb_cluster.cluster.datagroup.flushing.jobs import Flusher
 from iotdb_cluster.cluster.transfer.offered_history import OfferedHistory
 from iotdb_cluster.columns.widening import WidenedSeries
 from iotdb_cluster.errors import Busy, UnknownGroup
@@ -43,7 +43,7 @@ class OfferedMove(NamedTuple):
     """The path of each file of a `MoveContent`, for `readFile`."""
 
 
-class Member(flushing.Member, Protocol):
+class Member(jobs.Member, Protocol):
     flushing: Flusher
 
     async def local_read_index(self, deadline: Deadline) -> LogIndex:

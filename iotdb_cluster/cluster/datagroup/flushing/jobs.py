@@ -5,14 +5,14 @@ from contextlib import nullcontext
 from typing import Protocol
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.datagroup import snapshots
-from iotdb_cluster.cluster.datagroup.compaction_timing import CompactionTiming, Search
-from iotdb_cluster.cluster.datagroup.flush_timing import FlushReason, FlushTiming
+from iotdb_cluster.cluster.datagroup.copies import snapshots
+from iotdb_cluster.cluster.datagroup.copies.installs import LoggedInstalls
+from iotdb_cluster.cluster.datagroup.copies.log_keeping import LogKeeper
+from iotdb_cluster.cluster.datagroup.copies.moves import GroupMoveState
+from iotdb_cluster.cluster.datagroup.flushing.compaction_timing import CompactionTiming, Search
+from iotdb_cluster.cluster.datagroup.flushing.flush_timing import FlushReason, FlushTiming
+from iotdb_cluster.cluster.datagroup.flushing.space_policy import SpacePolicy
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots
-from iotdb_cluster.cluster.datagroup.installs import LoggedInstalls
-from iotdb_cluster.cluster.datagroup.log_keeping import LogKeeper
-from iotdb_cluster.cluster.datagroup.moves import GroupMoveState
-from iotdb_cluster.cluster.datagroup.space_policy import SpacePolicy
 from iotdb_cluster.errors import Fault, JobFailed, OutcomeUnknown, RequestError
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.storage.timeseries.jobs.flush import FlushJob

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from iotdb_cluster.clock import Clock, RequestProgress
 from iotdb_cluster.cluster.datagroup.entries import RoutedPlan
-from iotdb_cluster.cluster.datagroup.planning import Prepared
+from iotdb_cluster.cluster.datagroup.planning.plans import Prepared
 from iotdb_cluster.cluster.replication.waiting import Outcome
 from iotdb_cluster.errors import PathExists
 from iotdb_cluster.protocol.payloads.incarnations import of_incarnations

@@ -13,9 +13,9 @@ from typing import Protocol
 import structlog
 
 from iotdb_cluster.clock import Deadline, OnProgress
-from iotdb_cluster.cluster.datagroup.copy_attempt import CopyAttempt
-from iotdb_cluster.cluster.datagroup.logged_rows import LogOwner, apply_own_log
-from iotdb_cluster.cluster.datagroup.room import DiskRoom
+from iotdb_cluster.cluster.datagroup.copies.copy_attempt import CopyAttempt
+from iotdb_cluster.cluster.datagroup.copies.logged_rows import LogOwner, apply_own_log
+from iotdb_cluster.cluster.datagroup.flushing.room import DiskRoom
 from iotdb_cluster.cluster.raft.events import SnapshotSent
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.offered_history import OfferedHistory

@@ -11,7 +11,7 @@ leader offers one, and names the size of the entries. The follower declines if t
 from dataclasses import dataclass
 from enum import Enum
 
-from iotdb_cluster.cluster.datagroup.snapshots import Member, SnapshotSender
+from iotdb_cluster.cluster.datagroup.copies.snapshots import Member, SnapshotSender
 from iotdb_cluster.cluster.raft.progress import Progress
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import LogIndex, Node, Term

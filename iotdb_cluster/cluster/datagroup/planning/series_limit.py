@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.cluster.datagroup.block_planning import PreparedBlock
-from iotdb_cluster.cluster.datagroup.block_remainders import without_series
+from iotdb_cluster.cluster.datagroup.planning.block_planning import PreparedBlock
+from iotdb_cluster.cluster.datagroup.planning.block_remainders import without_series
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import TooManySeries
 from iotdb_cluster.storage.timeseries.schema.growth import DeviceChange, SchemaGrowth

@@ -8,8 +8,8 @@ from typing import cast
 
 import numpy as np
 
-from iotdb_cluster.cluster.datagroup.block_planning import PreparedBlock, is_mistyped, mistyped_rows
-from iotdb_cluster.cluster.datagroup.planning import PlannedBlock, Prepared
+from iotdb_cluster.cluster.datagroup.planning.block_planning import PreparedBlock, is_mistyped, mistyped_rows
+from iotdb_cluster.cluster.datagroup.planning.plans import PlannedBlock, Prepared
 from iotdb_cluster.cluster.replication.waiting import Outcome
 from iotdb_cluster.columns.block_rows import chosen_rows
 from iotdb_cluster.errors import RequestError, RowsNotWritten

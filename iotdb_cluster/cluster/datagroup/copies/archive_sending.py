@@ -9,9 +9,9 @@ from functools import partial
 
 import structlog
 
-from iotdb_cluster.cluster.datagroup.log_keeping import LogKeeper
-from iotdb_cluster.cluster.datagroup.snapshots import Member, SnapshotSender
-from iotdb_cluster.cluster.datagroup.way_back import Way, WayChooser
+from iotdb_cluster.cluster.datagroup.copies.log_keeping import LogKeeper
+from iotdb_cluster.cluster.datagroup.copies.snapshots import Member, SnapshotSender
+from iotdb_cluster.cluster.datagroup.copies.way_back import Way, WayChooser
 from iotdb_cluster.cluster.raft.events import SnapshotSent
 from iotdb_cluster.cluster.raft.messages import Answer, AppendRequest, Verdict
 from iotdb_cluster.errors import Corruption

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import numpy as np
 
-from iotdb_cluster.cluster.datagroup.block_planning import PreparedBlock, type_shown_by
-from iotdb_cluster.cluster.datagroup.sparse_planning import SparsePlanner
+from iotdb_cluster.cluster.datagroup.planning.block_planning import PreparedBlock, type_shown_by
+from iotdb_cluster.cluster.datagroup.planning.sparse_planning import SparsePlanner
 from iotdb_cluster.columns.blocks import ENDS, Positions
 from iotdb_cluster.columns.cell_lists import bits_of
 from iotdb_cluster.columns.runs import equal_numbers

@@ -1,0 +1,1 @@
+"""How a replica gives its content to other nodes and gets theirs: snapshots, moves and comparisons."""
