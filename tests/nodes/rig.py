@@ -31,7 +31,7 @@ from iotdb_cluster.protocol.wire.idl import thrift_directory
 from iotdb_cluster.server.node.process import NodeProcess
 from iotdb_cluster.server.services.v2020.row_batches import node_codec
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.system.admission import Admission
+from iotdb_cluster.system.budgets.admission import Admission
 from iotdb_cluster.topology.hashing import slot_of
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import Node

@@ -4,8 +4,8 @@ import time
 
 import pytest
 
-from iotdb_cluster.system.fair_semaphore import FairSemaphore, Permit
-from iotdb_cluster.system.statement_cost import StatementCost
+from iotdb_cluster.system.budgets.fair_semaphore import FairSemaphore, Permit
+from iotdb_cluster.system.budgets.statement_cost import StatementCost
 
 
 def ask(permits, user, cpu_s, left_s=1e6):

@@ -4,8 +4,8 @@ import threading
 
 import pytest
 
-from iotdb_cluster.system import large_requests
-from iotdb_cluster.system.large_requests import LARGE_BYTES, turn_of
+from iotdb_cluster.system.budgets import large_requests
+from iotdb_cluster.system.budgets.large_requests import LARGE_BYTES, turn_of
 
 
 def test_large_requests_take_turns(monkeypatch: pytest.MonkeyPatch) -> None:

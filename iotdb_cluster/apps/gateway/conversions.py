@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 from iotdb_cluster.errors import Busy
-from iotdb_cluster.system.admission import HUGE_REQUEST_BYTES, SMALL_REQUEST_BYTES
 from iotdb_cluster.system.allocators import return_freed_memory
+from iotdb_cluster.system.budgets.admission import HUGE_REQUEST_BYTES, SMALL_REQUEST_BYTES
 from iotdb_cluster.system.switch_interval import SHORT_INTERVAL
 from iotdb_cluster.types.helpers.sizes import MIB
 

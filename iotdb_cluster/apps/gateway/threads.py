@@ -10,7 +10,7 @@ from starlette.requests import ClientDisconnect
 
 from iotdb_cluster.apps.gateway.settings import GatewaySettings
 from iotdb_cluster.errors import Busy
-from iotdb_cluster.system.admission import SMALL_REQUEST_BYTES, WAIT_SHARE
+from iotdb_cluster.system.budgets.admission import SMALL_REQUEST_BYTES, WAIT_SHARE
 
 USUAL_COMPRESSION = 8
 QUICK_STATEMENT_MAX_BYTES = 8 * 1024

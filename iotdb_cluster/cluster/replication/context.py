@@ -10,9 +10,9 @@ from iotdb_cluster.cluster.replication.peers import Peers
 from iotdb_cluster.cluster.replication.runtime import Runtime
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.system.admission import Admission
 from iotdb_cluster.system.background_time import BackgroundTime, Work
-from iotdb_cluster.system.large_queries import LargeQueries
+from iotdb_cluster.system.budgets.admission import Admission
+from iotdb_cluster.system.budgets.large_queries import LargeQueries
 from iotdb_cluster.system.machine_memory import Memory
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.helpers.passwords import Hasher

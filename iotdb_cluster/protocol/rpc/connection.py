@@ -29,7 +29,7 @@ from iotdb_cluster.protocol.rpc.other_clients import HTTP_REFUSAL, NOT_HTTP, is_
 from iotdb_cluster.protocol.rpc.patience import PROGRESS_NOTE, Patience
 from iotdb_cluster.protocol.rpc.stream import FIRST_READ_BYTES, Stream
 from iotdb_cluster.protocol.wire.limits import Limits
-from iotdb_cluster.system.admission import SMALL_REQUEST_BYTES, Admission, Ticket
+from iotdb_cluster.system.budgets.admission import SMALL_REQUEST_BYTES, Admission, Ticket
 from iotdb_cluster.system.switch_interval import SHORT_INTERVAL
 from iotdb_cluster.tls import HANDSHAKE, Tls, cause_of
 from iotdb_cluster.types.identity import Node

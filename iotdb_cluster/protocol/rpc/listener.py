@@ -21,7 +21,7 @@ from iotdb_cluster.protocol.rpc.dispatch import Dispatcher, Service
 from iotdb_cluster.protocol.rpc.frames import TransportLimits
 from iotdb_cluster.protocol.rpc.stream import Stream
 from iotdb_cluster.protocol.wire.codec import Codec
-from iotdb_cluster.system.admission import Admission
+from iotdb_cluster.system.budgets.admission import Admission
 from iotdb_cluster.system.port_holders import holder_of, is_outgoing
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import ClientProtocol

@@ -59,10 +59,10 @@ from iotdb_cluster.settings import Settings, new_secret
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.logstore.journal import Journal
 from iotdb_cluster.storage.logstore.settings import JournalSettings
-from iotdb_cluster.system.admission import Admission
 from iotdb_cluster.system.allocators import keep_freed_memory, return_freed_memory, watch_leftovers
+from iotdb_cluster.system.budgets.admission import Admission
+from iotdb_cluster.system.budgets.large_queries import LargeQueries
 from iotdb_cluster.system.interruptions import print_interruption
-from iotdb_cluster.system.large_queries import LargeQueries
 from iotdb_cluster.system.machine_memory import read_memory
 from iotdb_cluster.system.new_files import close_to_others, make_private_directory
 from iotdb_cluster.system.open_files import allow_open_files

@@ -10,8 +10,8 @@ from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.errors import ErrorKind, RequestError, StatusCode
 from iotdb_cluster.server.query.assumptions import Assumptions
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.system.admission import Admission
-from iotdb_cluster.system.large_queries import LargeQueries
+from iotdb_cluster.system.budgets.admission import Admission
+from iotdb_cluster.system.budgets.large_queries import LargeQueries
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.messages.stopped_queries import QUERY_KILLED, QUERY_TIMEOUT
 from iotdb_cluster.types.precision import Precision

@@ -15,7 +15,7 @@ from iotdb_cluster.apps.gateway.conversions import BATCH_MAX_BYTES, LARGER_BODIE
 from iotdb_cluster.apps.gateway.rest.rows import JsonRows
 from iotdb_cluster.apps.line_protocol.writer import LineWriter
 from iotdb_cluster.errors import Busy
-from iotdb_cluster.system.admission import HUGE_REQUEST_BYTES
+from iotdb_cluster.system.budgets.admission import HUGE_REQUEST_BYTES
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.write_limits import ROW_FIELDS_MAX
 from tests.apps.gateway.rig import ROOT, gateway

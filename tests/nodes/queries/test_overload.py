@@ -15,9 +15,9 @@ from iotdb_cluster.server.query import context
 from iotdb_cluster.server.query.scan import whole_devices
 from iotdb_cluster.server.requests.into import select_into
 from iotdb_cluster.server.requests.statements import heavy_statements
-from iotdb_cluster.system import admission, statement_cost
-from iotdb_cluster.system.fair_semaphore import FairSemaphore
-from iotdb_cluster.system.frame_budget import Share
+from iotdb_cluster.system.budgets import admission, statement_cost
+from iotdb_cluster.system.budgets.fair_semaphore import FairSemaphore
+from iotdb_cluster.system.budgets.frame_budget import Share
 from tests.nodes.current_client import DOUBLE, IDL, V1, current_session
 from tests.nodes.rig import one_node, wait_for
 

@@ -18,7 +18,7 @@ from iotdb_cluster.server.requests.ingest import steps as ingest_steps
 from iotdb_cluster.server.requests.statements.delete_targets import DeleteTargets
 from iotdb_cluster.server.services.current import writes as current_writes
 from iotdb_cluster.server.services.v2020 import tablets
-from iotdb_cluster.system import admission
+from iotdb_cluster.system.budgets import admission
 from tests.client.internal import internal
 from tests.nodes.current_client import IDL as CURRENT
 from tests.nodes.current_client import TEXT, current_session, packed

@@ -16,7 +16,7 @@ from iotdb_cluster.protocol.wire.codec import Codec
 from iotdb_cluster.protocol.wire.header import Protocol
 from iotdb_cluster.protocol.wire.idl import STRUCTS
 from iotdb_cluster.protocol.wire.limits import Limits
-from iotdb_cluster.system.admission import Admission
+from iotdb_cluster.system.budgets.admission import Admission
 from iotdb_cluster.tls import Tls
 
 SERVICE = "TSIService"

@@ -11,8 +11,8 @@ import pytest
 from iotdb_cluster.errors import RemoteError
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.server.services.convert import status
-from iotdb_cluster.system import frame_budget
-from iotdb_cluster.system.admission import Admission
+from iotdb_cluster.system.budgets import frame_budget
+from iotdb_cluster.system.budgets.admission import Admission
 from iotdb_cluster.types.helpers.sizes import MIB
 from tests.nodes.rig import wait_for
 from tests.protocol.rpc.rig import CODEC, ECHO, SERVICE, RawCaller, echo, framed, metadata_call, serving

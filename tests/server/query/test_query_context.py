@@ -6,7 +6,7 @@ import pytest
 
 from iotdb_cluster.server.query.context import QueryContext, QueryEnded, QueryTooLarge, QueryTooLong
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.system.large_queries import LargeQueries
+from iotdb_cluster.system.budgets.large_queries import LargeQueries
 from iotdb_cluster.system.machine_memory import Memory
 from iotdb_cluster.types.helpers.sizes import MIB
 from tests.nodes.clocks import HandClock

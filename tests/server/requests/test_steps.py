@@ -13,7 +13,7 @@ from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.server.requests.ingest import steps
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks
 from iotdb_cluster.server.requests.ingest.router import Router
-from iotdb_cluster.system.admission import Admission
+from iotdb_cluster.system.budgets.admission import Admission
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.timeseries_model import block, rows_in, sparse_block

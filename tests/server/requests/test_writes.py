@@ -33,7 +33,7 @@ from iotdb_cluster.server.requests.ttl_changes import TtlChanges
 from iotdb_cluster.server.requests.writes import Writes, row_plan
 from iotdb_cluster.server.services.peers.calls import PeerCalls
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.system.admission import Admission
+from iotdb_cluster.system.budgets.admission import Admission
 from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.identity import Node, NodeId

@@ -20,7 +20,7 @@ from iotdb_cluster.apps.standard_sql.protocol.shared_memory import PROCESS_MB, S
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.allocators import resident_bytes
 from iotdb_cluster.system.ballast import free_bytes_of_node
-from iotdb_cluster.system.fair_semaphore import FairSemaphore, Permit
+from iotdb_cluster.system.budgets.fair_semaphore import FairSemaphore, Permit
 from iotdb_cluster.system.machine_memory import Memory, read_memory
 from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.helpers.sizes import MIB

@@ -33,7 +33,7 @@ from iotdb_cluster.protocol.payloads.moves import in_slots, named_slots
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.storage.timeseries.schema.growth import SchemaGrowth
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds, SchemaTree, device_kinds
-from iotdb_cluster.system.large_requests import turn_of
+from iotdb_cluster.system.budgets.large_requests import turn_of
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import Block, BlockColumn, must_be_divided
 from iotdb_cluster.types.entries import PLAN_KINDS, EntryKind, Payload

@@ -20,7 +20,7 @@ from iotdb_cluster.protocol.payloads.cell_lists import ALIGNMENT
 from iotdb_cluster.protocol.payloads.forms import UNREADABLE, BlockForm, has_fixed_form, read_texts, split_plan
 from iotdb_cluster.storage.timeseries.memory.memtable import Row, RowShape
 from iotdb_cluster.storage.timeseries.store import GroupStore
-from iotdb_cluster.system.admission import SMALL_REQUEST_BYTES
+from iotdb_cluster.system.budgets.admission import SMALL_REQUEST_BYTES
 from iotdb_cluster.types.block import Block, Packed
 from iotdb_cluster.types.entries import PLAN_FORMATS, Entry, EntryKind
 from iotdb_cluster.types.helpers.sizes import MIB

@@ -5,8 +5,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 
 from iotdb_cluster.server.query.context import QueryContext
-from iotdb_cluster.system.admission import Admission
-from iotdb_cluster.system.statement_cost import StatementCost
+from iotdb_cluster.system.budgets.admission import Admission
+from iotdb_cluster.system.budgets.statement_cost import StatementCost
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 
 LIGHT_VALUES_MAX_COUNT = 2_000

@@ -21,7 +21,7 @@ from iotdb_cluster.apps.standard_sql.protocol.limits import (
 )
 from iotdb_cluster.apps.standard_sql.protocol.server import FAILED_LOGINS_MAX_COUNT
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.system.fair_semaphore import FairSemaphore
+from iotdb_cluster.system.budgets.fair_semaphore import FairSemaphore
 from iotdb_cluster.system.machine_memory import PLENTY, Memory
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.processes.sql_process import SPILL_DIRECTORY

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from math import inf
 
-from iotdb_cluster.system.statement_cost import StatementCost
+from iotdb_cluster.system.budgets.statement_cost import StatementCost
 
 POLL_S = 0.25
 """How often a waiting query checks whether it should give up. Each check interrupts the queries that compute."""

@@ -12,9 +12,9 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from math import inf
 
 from iotdb_cluster.errors import Overloaded
-from iotdb_cluster.system.fair_semaphore import POLL_S, FairSemaphore, Permit
-from iotdb_cluster.system.frame_budget import FrameBudget, Share
-from iotdb_cluster.system.statement_cost import LONG_CPU_S, StatementCost
+from iotdb_cluster.system.budgets.fair_semaphore import POLL_S, FairSemaphore, Permit
+from iotdb_cluster.system.budgets.frame_budget import FrameBudget, Share
+from iotdb_cluster.system.budgets.statement_cost import LONG_CPU_S, StatementCost
 
 SMALL_REQUEST_BYTES = 256 * 1024
 """The size up to which a request needs no share of the memory budget. A compressed tablet also counts unpacked."""

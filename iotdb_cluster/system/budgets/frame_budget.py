@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from math import inf
 
-from iotdb_cluster.system.fair_semaphore import POLL_S
+from iotdb_cluster.system.budgets.fair_semaphore import POLL_S
 
 STEP_BYTES = 1024 * 1024
 """The step in which a request reserves memory while it arrives. So a length that is only announced holds little memory.
