@@ -22,8 +22,8 @@ from iotdb_cluster.types.helpers.sizes import GIB
 from iotdb_cluster.types.messages.wording import counted
 
 if TYPE_CHECKING:
+    from iotdb_cluster.apps.import_export.importer.comparing.verification import Verdict
     from iotdb_cluster.apps.import_export.importer.loader import ImportResult
-    from iotdb_cluster.apps.import_export.importer.verification import Verdict
     from iotdb_cluster.client.internal_session import InternalSession
 
 Texts = list[str] | None
@@ -244,12 +244,12 @@ def _import(
     compares: bool,
     overwrite: bool,
 ) -> None:
-    from iotdb_cluster.apps.import_export.importer.forecast import check_effects, check_stored_points
+    from iotdb_cluster.apps.import_export.importer.comparing.forecast import check_effects, check_stored_points
+    from iotdb_cluster.apps.import_export.importer.comparing.verification import verify
     from iotdb_cluster.apps.import_export.importer.importer import open_import
     from iotdb_cluster.apps.import_export.importer.loader import StateFile, load, state_path
     from iotdb_cluster.apps.import_export.importer.sources.containers import STANDARD_INPUT
     from iotdb_cluster.apps.import_export.importer.sources.table import UnreadableRow
-    from iotdb_cluster.apps.import_export.importer.verification import verify
     from iotdb_cluster.cli.import_report import describe, show_progress
     from iotdb_cluster.cli.progress_bar import ProgressBar
 

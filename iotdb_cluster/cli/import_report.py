@@ -4,9 +4,9 @@ from collections.abc import Iterator, Sequence
 
 from rich.cells import cell_len, set_cell_size
 
+from iotdb_cluster.apps.import_export.importer.comparing.verification import Verdict
 from iotdb_cluster.apps.import_export.importer.layout import PLAIN, Layout, printable
 from iotdb_cluster.apps.import_export.importer.parts import Progress
-from iotdb_cluster.apps.import_export.importer.verification import Verdict
 from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.text import short_names
 from iotdb_cluster.types.messages.wording import counted, plural

@@ -12,7 +12,7 @@ from iotdb_cluster.apps.import_export.importer.cells.dates import ORDERS
 from iotdb_cluster.apps.import_export.importer.cells.time_patterns import has_year, in_basic_codes, strptime_pattern
 from iotdb_cluster.apps.import_export.importer.cells.times import EXCEL, UNITS, TimeReader, is_pattern
 from iotdb_cluster.apps.import_export.importer.layout import shown
-from iotdb_cluster.apps.import_export.importer.time_columns import Content, content_of
+from iotdb_cluster.apps.import_export.importer.times.time_columns import Content, content_of
 from iotdb_cluster.apps.mqtt.message import Message
 from iotdb_cluster.apps.mqtt.remarks import About, Remarks
 from iotdb_cluster.client.encoding.time_texts import format_timestamp

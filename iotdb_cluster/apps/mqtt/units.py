@@ -7,7 +7,7 @@ that arrives for it. So all subscribers agree, also after a restart.
 from collections.abc import Callable, Iterable, Mapping
 from time import monotonic
 
-from iotdb_cluster.apps.import_export.importer.unit_names import are_different, bare_unit, is_well_known
+from iotdb_cluster.apps.import_export.importer.series.unit_names import are_different, bare_unit, is_well_known
 from iotdb_cluster.apps.mqtt.values import Point
 from iotdb_cluster.types.paths import series_path
 

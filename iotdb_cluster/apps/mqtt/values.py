@@ -11,7 +11,7 @@ import numpy as np
 import pyarrow as pa
 
 from iotdb_cluster.apps.import_export.importer.cells import values as kind
-from iotdb_cluster.apps.import_export.importer.series_types import type_for
+from iotdb_cluster.apps.import_export.importer.series.series_types import type_for
 from iotdb_cluster.apps.mqtt.message import BadMessage
 from iotdb_cluster.client.tables.mixed_rows import Field, MixedRows
 from iotdb_cluster.client.tables.row_builder import PackedRow, RowBuilder, struct_format

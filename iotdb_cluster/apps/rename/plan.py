@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import islice
 
-from iotdb_cluster.apps.import_export.importer.unit_names import are_different, are_same
+from iotdb_cluster.apps.import_export.importer.series.unit_names import are_different, are_same
 from iotdb_cluster.apps.rename.access import Access, MovedPath
 from iotdb_cluster.apps.rename.calls import RenameCalls, Schemas
 from iotdb_cluster.apps.rename.path_moves import PathMove, moves_of_parts, pattern_text

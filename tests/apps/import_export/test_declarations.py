@@ -9,7 +9,7 @@ import pytest
 
 from iotdb_cluster.apps.import_export.importer import joined_files
 from iotdb_cluster.apps.import_export.importer.layout import parse_types
-from iotdb_cluster.apps.import_export.importer.rounding import are_rounded_by_float
+from iotdb_cluster.apps.import_export.importer.series.rounding import are_rounded_by_float
 from iotdb_cluster.apps.import_export.importer.sources import csv_table
 from iotdb_cluster.errors import ValueRefused
 from tests.apps.import_export.rig import Store, imported, ms

@@ -2,7 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.apps.import_export.importer import points
+from iotdb_cluster.apps.import_export.importer.comparing import points
 from iotdb_cluster.apps.import_export.importer.sources import csv_table
 from iotdb_cluster.errors import ValueRefused
 from tests.apps.import_export.rig import Store, imported

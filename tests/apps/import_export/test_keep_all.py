@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from iotdb_cluster import Session
-from iotdb_cluster.apps.import_export.importer import forecast, moved_rows
+from iotdb_cluster.apps.import_export.importer.comparing import forecast, moved_rows
 from iotdb_cluster.errors import ValueRefused
 from tests.apps.import_export.rig import imported
 from tests.apps.import_export.test_import import node, run

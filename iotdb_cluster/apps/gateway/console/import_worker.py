@@ -18,7 +18,7 @@ from functools import partial
 from pathlib import Path
 
 from iotdb_cluster.apps.gateway.console.import_task import OUT_OF_MEMORY, Event, ImportTask
-from iotdb_cluster.apps.import_export.importer.forecast import check_effects
+from iotdb_cluster.apps.import_export.importer.comparing.forecast import check_effects
 from iotdb_cluster.apps.import_export.importer.importer import open_import
 from iotdb_cluster.apps.import_export.importer.layout import ImportOptions
 from iotdb_cluster.apps.import_export.importer.lists.list_import import read_list

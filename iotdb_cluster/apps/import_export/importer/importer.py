@@ -5,11 +5,23 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from iotdb_cluster.apps.import_export.importer.collector_paths import CollectorPaths
-from iotdb_cluster.apps.import_export.importer.device_columns import Candidate, find_devices, names_repeat
-from iotdb_cluster.apps.import_export.importer.device_tags import DeviceTags
-from iotdb_cluster.apps.import_export.importer.id_columns import NARROW_COLUMNS_MAX, IdColumn, possible_ids
-from iotdb_cluster.apps.import_export.importer.influx_tags import InfluxTags
+from iotdb_cluster.apps.import_export.importer.comparing.moved_rows import RowMover
+from iotdb_cluster.apps.import_export.importer.comparing.points import Names, Points
+from iotdb_cluster.apps.import_export.importer.comparing.repeats import Repeats, count_repeats
+from iotdb_cluster.apps.import_export.importer.devices.collector_paths import CollectorPaths
+from iotdb_cluster.apps.import_export.importer.devices.device_columns import Candidate, find_devices, names_repeat
+from iotdb_cluster.apps.import_export.importer.devices.device_tags import DeviceTags
+from iotdb_cluster.apps.import_export.importer.devices.id_columns import NARROW_COLUMNS_MAX, IdColumn, possible_ids
+from iotdb_cluster.apps.import_export.importer.devices.influx_tags import InfluxTags
+from iotdb_cluster.apps.import_export.importer.devices.mixed_sensors import (
+    ROWS_OF_TURN_MAX,
+    check_ids,
+    check_results,
+    check_tags,
+    doubt_on_interleaved,
+    series_of_several_results,
+)
+from iotdb_cluster.apps.import_export.importer.devices.restored_keys import check_tag_keys, propose_tag_keys
 from iotdb_cluster.apps.import_export.importer.joined_files import tables_of_parts
 from iotdb_cluster.apps.import_export.importer.layout import (
     INFLUX,
@@ -24,15 +36,6 @@ from iotdb_cluster.apps.import_export.importer.lines.fields import LineFields, T
 from iotdb_cluster.apps.import_export.importer.lines.line_file import LineFile, note_joined_policies
 from iotdb_cluster.apps.import_export.importer.lines.line_parts import LineSource
 from iotdb_cluster.apps.import_export.importer.lines.line_survey import LineSurvey
-from iotdb_cluster.apps.import_export.importer.mixed_sensors import (
-    ROWS_OF_TURN_MAX,
-    check_ids,
-    check_results,
-    check_tags,
-    doubt_on_interleaved,
-    series_of_several_results,
-)
-from iotdb_cluster.apps.import_export.importer.moved_rows import RowMover
 from iotdb_cluster.apps.import_export.importer.parts import Progress, Source, all_parts
 from iotdb_cluster.apps.import_export.importer.plausibility import (
     check_line_repeats,
@@ -40,22 +43,19 @@ from iotdb_cluster.apps.import_export.importer.plausibility import (
     check_repeats,
     check_times,
 )
-from iotdb_cluster.apps.import_export.importer.points import Names, Points
 from iotdb_cluster.apps.import_export.importer.reader import Reader, all_rows
 from iotdb_cluster.apps.import_export.importer.refusals import Refusals
-from iotdb_cluster.apps.import_export.importer.repeats import Repeats, count_repeats
-from iotdb_cluster.apps.import_export.importer.restored_keys import check_tag_keys, propose_tag_keys
-from iotdb_cluster.apps.import_export.importer.series_types import SeriesTypes, settle_thousands
-from iotdb_cluster.apps.import_export.importer.series_units import SeriesUnits
+from iotdb_cluster.apps.import_export.importer.series.series_types import SeriesTypes, settle_thousands
+from iotdb_cluster.apps.import_export.importer.series.series_units import SeriesUnits
+from iotdb_cluster.apps.import_export.importer.series.stray_words import check_words
 from iotdb_cluster.apps.import_export.importer.sources.containers import Input, Spool, inputs_of
 from iotdb_cluster.apps.import_export.importer.sources.open_table import open_tables
 from iotdb_cluster.apps.import_export.importer.sources.table import Table, UnreadableRow, ignore_row, sample_of
 from iotdb_cluster.apps.import_export.importer.sources.text_file import UnknownEncoding, rewritten
-from iotdb_cluster.apps.import_export.importer.stray_words import check_words
 from iotdb_cluster.apps.import_export.importer.summary import notes_on_repeats, summarise
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile, show_summer_time
 from iotdb_cluster.apps.import_export.importer.table_parts import TablePart, TableSource
-from iotdb_cluster.apps.import_export.importer.time_formats import find_times, is_descending
+from iotdb_cluster.apps.import_export.importer.times.time_formats import find_times, is_descending
 from iotdb_cluster.apps.import_export.importer.unused_options import check_options
 from iotdb_cluster.apps.line_protocol.writer import LineWriter
 from iotdb_cluster.client.internal_session import InternalSession

@@ -7,7 +7,7 @@ from iotdb_cluster.apps.import_export.importer.reader import Reader
 from iotdb_cluster.apps.import_export.importer.sources.csv_table import CsvTable
 from iotdb_cluster.apps.import_export.importer.sources.later_parts import CHANGES_MAX
 from iotdb_cluster.apps.import_export.importer.sources.table import Table, sample_of
-from iotdb_cluster.apps.import_export.importer.time_formats import find_times
+from iotdb_cluster.apps.import_export.importer.times.time_formats import find_times
 from iotdb_cluster.errors import ValueRefused
 
 

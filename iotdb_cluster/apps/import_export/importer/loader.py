@@ -9,13 +9,13 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import IO
 
+from iotdb_cluster.apps.import_export.importer.comparing.points import Points, last_points
+from iotdb_cluster.apps.import_export.importer.comparing.read_back import are_equal, read_back
+from iotdb_cluster.apps.import_export.importer.devices.restored_keys import store_tag_keys
 from iotdb_cluster.apps.import_export.importer.fates import Fate, Fates, account_of
 from iotdb_cluster.apps.import_export.importer.importer import ImportJob, Plan
 from iotdb_cluster.apps.import_export.importer.layout import ImportOptions, printable
 from iotdb_cluster.apps.import_export.importer.parts import Expired, Progress, SourcePart, Written, all_parts
-from iotdb_cluster.apps.import_export.importer.points import Points, last_points
-from iotdb_cluster.apps.import_export.importer.read_back import are_equal, read_back
-from iotdb_cluster.apps.import_export.importer.restored_keys import store_tag_keys
 from iotdb_cluster.apps.import_export.importer.sources.containers import data_files_below
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow
 from iotdb_cluster.client.internal_session import InternalSession

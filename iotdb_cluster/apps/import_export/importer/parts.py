@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from iotdb_cluster.apps.import_export.importer.points import Points, no_points
+from iotdb_cluster.apps.import_export.importer.comparing.points import Points, no_points
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.columns.frames import Mask

@@ -8,14 +8,14 @@ import numpy as np
 
 from iotdb_cluster.apps.import_export.importer.cells.times import UNITS
 from iotdb_cluster.apps.import_export.importer.columns import WHOLE
-from iotdb_cluster.apps.import_export.importer.fraction_columns import advice_on_fraction
+from iotdb_cluster.apps.import_export.importer.comparing.repeats import Repeats
 from iotdb_cluster.apps.import_export.importer.layout import TOOL, ImportOptions, quoted, shown
 from iotdb_cluster.apps.import_export.importer.lines.line_survey import LineSurvey
-from iotdb_cluster.apps.import_export.importer.repeats import Repeats
 from iotdb_cluster.apps.import_export.importer.sources.table import ignore_row
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile, show_summer_time
-from iotdb_cluster.apps.import_export.importer.time_columns import YEAR_S, advice_on_start
-from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
+from iotdb_cluster.apps.import_export.importer.times.fraction_columns import advice_on_fraction
+from iotdb_cluster.apps.import_export.importer.times.time_columns import YEAR_S, advice_on_start
+from iotdb_cluster.apps.import_export.importer.times.time_formats import time_cells, time_reader
 from iotdb_cluster.client.tables.local_times import offset_before_gap, zone_that_repeats
 from iotdb_cluster.collisions.finding import unit_that_keeps_apart
 from iotdb_cluster.errors import ValueRefused

@@ -29,14 +29,14 @@ from iotdb_cluster.apps.import_export.importer.cells.values import (
     values_of,
 )
 from iotdb_cluster.apps.import_export.importer.columns import Columns, Key, ValueColumn
+from iotdb_cluster.apps.import_export.importer.devices.influx_tags import InfluxTags
 from iotdb_cluster.apps.import_export.importer.fates import Fate, Fates
-from iotdb_cluster.apps.import_export.importer.influx_tags import InfluxTags
 from iotdb_cluster.apps.import_export.importer.layout import INFLUX, STORED_AS, TOOL, Layout, shown
-from iotdb_cluster.apps.import_export.importer.part_columns import part_cells
 from iotdb_cluster.apps.import_export.importer.sources.later_parts import LaterParts
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, Positions, Table, UnreadableRow
 from iotdb_cluster.apps.import_export.importer.sources.unread_lines import UnreadLine, UnreadLines
-from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
+from iotdb_cluster.apps.import_export.importer.times.part_columns import part_cells
+from iotdb_cluster.apps.import_export.importer.times.time_formats import time_cells, time_reader
 from iotdb_cluster.apps.import_export.tool_form import unquoted
 from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.columns.arrow_arrays import ARROW

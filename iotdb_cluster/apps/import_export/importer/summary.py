@@ -11,7 +11,8 @@ from iotdb_cluster.apps.import_export.binary_columns import as_digits
 from iotdb_cluster.apps.import_export.importer.cells import values as kind
 from iotdb_cluster.apps.import_export.importer.cells.values import Reading
 from iotdb_cluster.apps.import_export.importer.columns import Key, ValueColumn
-from iotdb_cluster.apps.import_export.importer.device_columns import names_repeat
+from iotdb_cluster.apps.import_export.importer.comparing.repeats import Repeats
+from iotdb_cluster.apps.import_export.importer.devices.device_columns import names_repeat
 from iotdb_cluster.apps.import_export.importer.fates import account_of, with_excluded
 from iotdb_cluster.apps.import_export.importer.layout import (
     Layout,
@@ -21,14 +22,13 @@ from iotdb_cluster.apps.import_export.importer.layout import (
     time_options,
     types_option,
 )
-from iotdb_cluster.apps.import_export.importer.part_columns import add_doubts_on_parts
 from iotdb_cluster.apps.import_export.importer.reader import Reader
-from iotdb_cluster.apps.import_export.importer.repeats import Repeats
-from iotdb_cluster.apps.import_export.importer.rounding import doubt_on_rounded
-from iotdb_cluster.apps.import_export.importer.series_types import type_for, unit_count
+from iotdb_cluster.apps.import_export.importer.series.rounding import doubt_on_rounded
+from iotdb_cluster.apps.import_export.importer.series.series_types import type_for, unit_count
 from iotdb_cluster.apps.import_export.importer.sources.table import ignore_row
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
-from iotdb_cluster.apps.import_export.importer.zone_doubts import add_zone_doubts
+from iotdb_cluster.apps.import_export.importer.times.part_columns import add_doubts_on_parts
+from iotdb_cluster.apps.import_export.importer.times.zone_doubts import add_zone_doubts
 from iotdb_cluster.client.tables.local_times import offset_at, offset_before_gap
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types.dates.datetimes import datetime_at

@@ -17,10 +17,10 @@ from numpy.typing import NDArray
 from iotdb_cluster.apps.import_export.importer.cells import values as kind
 from iotdb_cluster.apps.import_export.importer.cells.values import Kinds, cast_or_none, has, kinds_of, mask_of
 from iotdb_cluster.apps.import_export.importer.columns import ValueColumn
-from iotdb_cluster.apps.import_export.importer.id_columns import IdColumn
+from iotdb_cluster.apps.import_export.importer.devices.id_columns import IdColumn
 from iotdb_cluster.apps.import_export.importer.layout import shown
 from iotdb_cluster.apps.import_export.importer.reader import Reader, Rows
-from iotdb_cluster.apps.import_export.importer.rounding import are_rounded_cells
+from iotdb_cluster.apps.import_export.importer.series.rounding import are_rounded_cells
 from iotdb_cluster.apps.import_export.importer.sources.table import Positions
 from iotdb_cluster.columns.frames import Mask
 

@@ -8,11 +8,11 @@ import numpy as np
 import pyarrow as pa
 
 from iotdb_cluster.apps.import_export.importer.cells.values import mask_of
+from iotdb_cluster.apps.import_export.importer.comparing.points import OF_TABLE, POINT, Names, Points, no_points
 from iotdb_cluster.apps.import_export.importer.layout import STORED_AS
 from iotdb_cluster.apps.import_export.importer.parts import TimeFilter, Written
-from iotdb_cluster.apps.import_export.importer.points import OF_TABLE, POINT, Names, Points, no_points
 from iotdb_cluster.apps.import_export.importer.reader import Reader, Rows, Values
-from iotdb_cluster.apps.import_export.importer.rounding import are_rounded_cells
+from iotdb_cluster.apps.import_export.importer.series.rounding import are_rounded_cells
 from iotdb_cluster.apps.import_export.importer.sources.table import ALL_ROWS, BadRow, spread
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.tables.arrow import TYPE_NAME

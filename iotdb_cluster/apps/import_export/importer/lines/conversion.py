@@ -15,8 +15,8 @@ from iotdb_cluster.apps.import_export.importer.layout import STORED_AS
 from iotdb_cluster.apps.import_export.importer.lines.fields import TYPE_NAMES, Targets
 from iotdb_cluster.apps.import_export.importer.lines.parsed import Cells
 from iotdb_cluster.apps.import_export.importer.reader import are_no_dates
-from iotdb_cluster.apps.import_export.importer.rounding import are_rounded_by_float
-from iotdb_cluster.apps.import_export.importer.series_types import type_change
+from iotdb_cluster.apps.import_export.importer.series.rounding import are_rounded_by_float
+from iotdb_cluster.apps.import_export.importer.series.series_types import type_change
 from iotdb_cluster.apps.line_protocol.values import add_reason
 from iotdb_cluster.collisions.finding import fingerprints
 from iotdb_cluster.columns.arrow_arrays import ARROW

@@ -7,9 +7,9 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-from iotdb_cluster.apps.import_export.importer.collector_paths import CollectorPaths
+from iotdb_cluster.apps.import_export.importer.comparing.points import Names
+from iotdb_cluster.apps.import_export.importer.devices.collector_paths import CollectorPaths
 from iotdb_cluster.apps.import_export.importer.layout import STORED_AS
-from iotdb_cluster.apps.import_export.importer.points import Names
 from iotdb_cluster.apps.line_protocol.parser import head_of
 from iotdb_cluster.client.tables.mixed_rows import Field, MixedRows
 from iotdb_cluster.columns.blocks import Positions

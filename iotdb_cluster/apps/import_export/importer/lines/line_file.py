@@ -7,7 +7,7 @@ from pathlib import Path
 
 import numpy as np
 
-from iotdb_cluster.apps.import_export.importer.collector_paths import CollectorPaths
+from iotdb_cluster.apps.import_export.importer.devices.collector_paths import CollectorPaths
 from iotdb_cluster.apps.import_export.importer.fates import Fate, Fates
 from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, quoted, shown
 from iotdb_cluster.apps.import_export.importer.lines.fields import LineFields

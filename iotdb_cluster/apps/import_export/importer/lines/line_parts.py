@@ -6,12 +6,12 @@ from functools import partial
 
 import numpy as np
 
+from iotdb_cluster.apps.import_export.importer.comparing.points import POINT, Points
 from iotdb_cluster.apps.import_export.importer.lines.conversion import with_types_of_series
 from iotdb_cluster.apps.import_export.importer.lines.fields import Targets
 from iotdb_cluster.apps.import_export.importer.lines.line_file import LineFile
 from iotdb_cluster.apps.import_export.importer.lines.parsed import Cells
 from iotdb_cluster.apps.import_export.importer.parts import TimeFilter, Written
-from iotdb_cluster.apps.import_export.importer.points import POINT, Points
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow
 from iotdb_cluster.apps.line_protocol.parser import Batch
 from iotdb_cluster.apps.line_protocol.text_parts import first_of_equal_parts

@@ -6,12 +6,12 @@ from typing import Any
 
 import numpy as np
 
+from iotdb_cluster.apps.import_export.importer.comparing.points import value_text
 from iotdb_cluster.apps.import_export.importer.fates import Fate, account_of, with_excluded
 from iotdb_cluster.apps.import_export.importer.layout import Layout, printable
 from iotdb_cluster.apps.import_export.importer.lines.fields import TYPE_NAMES
 from iotdb_cluster.apps.import_export.importer.lines.line_parts import LinePart, LineSource
-from iotdb_cluster.apps.import_export.importer.points import value_text
-from iotdb_cluster.apps.import_export.importer.rounding import doubt_on_rounded
+from iotdb_cluster.apps.import_export.importer.series.rounding import doubt_on_rounded
 from iotdb_cluster.apps.import_export.importer.summary import PREVIEW_CHARACTERS, PREVIEW_ROWS
 from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.sql.names import path_text

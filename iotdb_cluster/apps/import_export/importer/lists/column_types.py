@@ -25,7 +25,7 @@ from iotdb_cluster.apps.import_export.importer.cells.dates import (
 from iotdb_cluster.apps.import_export.importer.cells.times import TimeReader, is_pattern
 from iotdb_cluster.apps.import_export.importer.cells.values import Reading, cell_text, has, kinds_of, mask_of, values_of
 from iotdb_cluster.apps.import_export.importer.layout import Layout, shown, types_option
-from iotdb_cluster.apps.import_export.importer.series_types import decimal_mark, type_for, unit_count
+from iotdb_cluster.apps.import_export.importer.series.series_types import decimal_mark, type_for, unit_count
 from iotdb_cluster.client.tables.local_times import utc_times
 from iotdb_cluster.columns.frames import Mask
 from iotdb_cluster.errors import ValueRefused

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 
 from iotdb_cluster.apps.import_export.importer.fates import Fate, Fates
 from iotdb_cluster.apps.import_export.importer.layout import TOOL, Layout, shown
+from iotdb_cluster.apps.import_export.importer.series.unit_names import RDB_TYPE
 from iotdb_cluster.apps.import_export.importer.sources.line_cells import (
     COLUMNS_MAX,
     COMMENT,
@@ -26,7 +27,6 @@ from iotdb_cluster.apps.import_export.importer.sources.line_cells import (
     trimmed,
 )
 from iotdb_cluster.apps.import_export.importer.sources.rows_above import first_row_above
-from iotdb_cluster.apps.import_export.importer.unit_names import RDB_TYPE
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.messages.wording import counted
 

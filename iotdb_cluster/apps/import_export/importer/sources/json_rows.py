@@ -20,7 +20,7 @@ from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, quo
 from iotdb_cluster.apps.import_export.importer.sources.containers import CHUNK_BYTES, Spool
 from iotdb_cluster.apps.import_export.importer.sources.csv_table import RECORD_MAX_BYTES
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, SparseColumns
-from iotdb_cluster.apps.import_export.importer.time_columns import TIME_WORD, is_time_name
+from iotdb_cluster.apps.import_export.importer.times.time_columns import TIME_WORD, is_time_name
 from iotdb_cluster.errors import MalformedInput, ValueRefused
 
 JSON_BEGIN = re.compile(r'\s*(\[\s*)?\{\s*"|\s*\[\s*\]\s*\Z')

@@ -12,8 +12,8 @@ from typing import NamedTuple
 from iotdb_cluster.apps.import_export.importer.fates import Fate
 from iotdb_cluster.apps.import_export.importer.sources.header import Header, time_above, zone_above
 from iotdb_cluster.apps.import_export.importer.sources.line_cells import DATA, TIMESTAMP
-from iotdb_cluster.apps.import_export.importer.stated_orders import date_form_in
-from iotdb_cluster.apps.import_export.importer.zone_doubts import mentions_in
+from iotdb_cluster.apps.import_export.importer.times.stated_orders import date_form_in
+from iotdb_cluster.apps.import_export.importer.times.zone_doubts import mentions_in
 
 PARTS_MAX = 10_000
 """The most parts of a concatenated file whose time ranges are compared.

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from iotdb_cluster.apps.import_export.importer.time_columns import TIME_WORD
+from iotdb_cluster.apps.import_export.importer.times.time_columns import TIME_WORD
 
 SEPARATORS = ",;\t|"
 COLUMNS_MAX = 100_000

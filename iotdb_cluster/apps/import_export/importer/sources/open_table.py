@@ -15,6 +15,7 @@ from iotdb_cluster.apps.import_export.importer.columns import is_series_heading
 from iotdb_cluster.apps.import_export.importer.fates import Fate
 from iotdb_cluster.apps.import_export.importer.layout import INFLUX, IOTDB, PLAIN, TOOL, Layout, listed, shown
 from iotdb_cluster.apps.import_export.importer.lines.pieces import is_line_protocol
+from iotdb_cluster.apps.import_export.importer.series.unit_names import units_among
 from iotdb_cluster.apps.import_export.importer.sources import iotdb_export
 from iotdb_cluster.apps.import_export.importer.sources.containers import PARQUET, WORKBOOK, Input, Spool
 from iotdb_cluster.apps.import_export.importer.sources.csv_table import RECORD_MAX_BYTES, TOO_LONG, CsvTable
@@ -28,10 +29,9 @@ from iotdb_cluster.apps.import_export.importer.sources.published_table import Pu
 from iotdb_cluster.apps.import_export.importer.sources.table import Table, sample_of
 from iotdb_cluster.apps.import_export.importer.sources.text_file import HEAD_BYTES, as_utf_8, is_utf_8, rewritten
 from iotdb_cluster.apps.import_export.importer.sources.workbook import sheet_as_csv
-from iotdb_cluster.apps.import_export.importer.stated_orders import date_form_in
-from iotdb_cluster.apps.import_export.importer.time_columns import is_time_name
-from iotdb_cluster.apps.import_export.importer.unit_names import units_among
-from iotdb_cluster.apps.import_export.importer.zone_doubts import mentions_in
+from iotdb_cluster.apps.import_export.importer.times.stated_orders import date_form_in
+from iotdb_cluster.apps.import_export.importer.times.time_columns import is_time_name
+from iotdb_cluster.apps.import_export.importer.times.zone_doubts import mentions_in
 from iotdb_cluster.errors import MalformedInput, ValueRefused
 
 CSV, JSON, LINE_PROTOCOL = "CSV", "JSON", "line protocol"

@@ -18,7 +18,7 @@ from iotdb_cluster.apps.import_export.importer.sources.line_cells import (
     lines_of,
     trimmed,
 )
-from iotdb_cluster.apps.import_export.importer.time_columns import is_time_name
+from iotdb_cluster.apps.import_export.importer.times.time_columns import is_time_name
 
 _TIMESTAMP_DIGITS_MIN = 8
 

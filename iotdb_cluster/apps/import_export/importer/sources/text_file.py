@@ -10,7 +10,7 @@ import numpy as np
 
 from iotdb_cluster.apps.import_export.importer.layout import Layout, shown
 from iotdb_cluster.apps.import_export.importer.sources.containers import CHUNK_BYTES, Spool, chunks_of
-from iotdb_cluster.apps.import_export.importer.zone_doubts import mentions_in
+from iotdb_cluster.apps.import_export.importer.times.zone_doubts import mentions_in
 from iotdb_cluster.errors import ValueRefused
 
 UTF_8 = "utf-8"

@@ -5,9 +5,9 @@ import unicodedata
 from collections.abc import Sequence
 from functools import lru_cache
 
-from iotdb_cluster.apps.import_export.importer.stated_units import unit_named, words_in
-from iotdb_cluster.apps.import_export.importer.time_columns import TIME_WORD
-from iotdb_cluster.apps.import_export.importer.zone_doubts import mentions_in
+from iotdb_cluster.apps.import_export.importer.times.stated_units import unit_named, words_in
+from iotdb_cluster.apps.import_export.importer.times.time_columns import TIME_WORD
+from iotdb_cluster.apps.import_export.importer.times.zone_doubts import mentions_in
 from iotdb_cluster.types.write_limits import UNIT_MAX_CHARACTERS
 
 _LABEL = re.compile(r"[#/ ]*(?:units?|einheit(?:en)?|unités?)\W*", re.IGNORECASE)

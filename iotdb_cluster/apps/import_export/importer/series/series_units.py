@@ -6,9 +6,9 @@ from typing import NamedTuple
 
 from iotdb_cluster.apps.import_export.importer.cells.values import NO_UNIT
 from iotdb_cluster.apps.import_export.importer.layout import Layout, shown
-from iotdb_cluster.apps.import_export.importer.series_types import SeriesTypes, paths_to_list
+from iotdb_cluster.apps.import_export.importer.series.series_types import SeriesTypes, paths_to_list
+from iotdb_cluster.apps.import_export.importer.series.unit_names import are_different, are_same, bare_unit
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
-from iotdb_cluster.apps.import_export.importer.unit_names import are_different, are_same, bare_unit
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import RequestError, RowsRefused, ValueRefused
 from iotdb_cluster.sql.names import current_path_text, path_text, quoted

@@ -18,10 +18,10 @@ from typing import IO, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from iotdb_cluster.apps.import_export.importer.comparing.points import POINT, Names, Points, series_numbers
+from iotdb_cluster.apps.import_export.importer.comparing.repeats import Example
 from iotdb_cluster.apps.import_export.importer.parts import Progress, Source, SourcePart, all_parts
-from iotdb_cluster.apps.import_export.importer.points import POINT, Names, Points, series_numbers
-from iotdb_cluster.apps.import_export.importer.repeats import Example
-from iotdb_cluster.apps.import_export.importer.series_types import SeriesTypes
+from iotdb_cluster.apps.import_export.importer.series.series_types import SeriesTypes
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, ignore_row
 from iotdb_cluster.client.calls.device_calls import rows_in
 from iotdb_cluster.client.internal_session import InternalSession

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from itertools import pairwise
 
-from iotdb_cluster.apps.import_export.importer.id_columns import (
+from iotdb_cluster.apps.import_export.importer.devices.id_columns import (
     NARROW_COLUMNS_MAX,
     IdColumn,
     is_id_heading,

@@ -8,8 +8,8 @@ points go to the imported series.
 
 from collections.abc import Sequence
 
-from iotdb_cluster.apps.import_export.importer.collector_paths import CollectorPaths
 from iotdb_cluster.apps.import_export.importer.columns import Columns, tags_in
+from iotdb_cluster.apps.import_export.importer.devices.collector_paths import CollectorPaths
 from iotdb_cluster.apps.import_export.importer.layout import INFLUX, PLAIN, Layout, listed, printable, shown
 from iotdb_cluster.apps.line_protocol.parser import Head
 from iotdb_cluster.client.internal_session import InternalSession

@@ -5,11 +5,11 @@ A dry run and the console also learn what else it would do.
 
 from collections.abc import Callable, Collection
 
+from iotdb_cluster.apps.import_export.importer.comparing.verification import Verdict, verify
 from iotdb_cluster.apps.import_export.importer.grants import READ_PRIVILEGES, WRITE_PRIVILEGES, granted_paths
 from iotdb_cluster.apps.import_export.importer.importer import ImportJob
 from iotdb_cluster.apps.import_export.importer.layout import printable
 from iotdb_cluster.apps.import_export.importer.parts import Progress
-from iotdb_cluster.apps.import_export.importer.verification import Verdict, verify
 from iotdb_cluster.client.interactive.schema_lookup import SchemaLookup
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import ValueRefused

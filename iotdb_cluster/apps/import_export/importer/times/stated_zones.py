@@ -10,8 +10,8 @@ from datetime import UTC, datetime, timedelta
 
 from iotdb_cluster.apps.import_export.importer.cells.zones import UNCLEAR_ZONES, ZONE_HOURS, offset_of
 from iotdb_cluster.apps.import_export.importer.layout import Layout, printable, shown
-from iotdb_cluster.apps.import_export.importer.stated_units import words_in
-from iotdb_cluster.apps.import_export.importer.zone_names import (
+from iotdb_cluster.apps.import_export.importer.times.stated_units import words_in
+from iotdb_cluster.apps.import_export.importer.times.zone_names import (
     SPELT_OUT,
     SpeltZone,
     city_of,

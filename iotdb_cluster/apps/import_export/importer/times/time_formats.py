@@ -13,20 +13,20 @@ from iotdb_cluster.apps.import_export.importer.cells.dates import ORDERS, PERIOD
 from iotdb_cluster.apps.import_export.importer.cells.time_patterns import has_day, has_year
 from iotdb_cluster.apps.import_export.importer.cells.times import EXCEL, UNITS, Parts, TimeReader, as_texts, is_pattern
 from iotdb_cluster.apps.import_export.importer.cells.times_of_day import likely_steps
-from iotdb_cluster.apps.import_export.importer.compact_clocks import OPEN_FRACTION, find_fraction_digits
-from iotdb_cluster.apps.import_export.importer.fraction_columns import find_named_fraction, find_possible_fraction
 from iotdb_cluster.apps.import_export.importer.layout import Layout, printable, shown, time_options
-from iotdb_cluster.apps.import_export.importer.part_columns import (
+from iotdb_cluster.apps.import_export.importer.sources.table import Table, ignore_row
+from iotdb_cluster.apps.import_export.importer.times.compact_clocks import OPEN_FRACTION, find_fraction_digits
+from iotdb_cluster.apps.import_export.importer.times.fraction_columns import find_named_fraction, find_possible_fraction
+from iotdb_cluster.apps.import_export.importer.times.part_columns import (
     find_half_column,
     find_zone_column,
     is_half_certain,
     part_cells,
 )
-from iotdb_cluster.apps.import_export.importer.sources.table import Table, ignore_row
-from iotdb_cluster.apps.import_export.importer.stated_orders import stated_order
-from iotdb_cluster.apps.import_export.importer.stated_units import find_elapsed_unit, find_epoch_unit, stated_unit
-from iotdb_cluster.apps.import_export.importer.stated_zones import SECONDS, find_zone, zone_in
-from iotdb_cluster.apps.import_export.importer.time_columns import (
+from iotdb_cluster.apps.import_export.importer.times.stated_orders import stated_order
+from iotdb_cluster.apps.import_export.importer.times.stated_units import find_elapsed_unit, find_epoch_unit, stated_unit
+from iotdb_cluster.apps.import_export.importer.times.stated_zones import SECONDS, find_zone, zone_in
+from iotdb_cluster.apps.import_export.importer.times.time_columns import (
     COMPACT_CLOCK_NAME,
     LOOKED_AT,
     TIME_WORD,
@@ -38,7 +38,7 @@ from iotdb_cluster.apps.import_export.importer.time_columns import (
     numbers_in,
     time_places,
 )
-from iotdb_cluster.apps.import_export.importer.zone_doubts import find_zone_mentions
+from iotdb_cluster.apps.import_export.importer.times.zone_doubts import find_zone_mentions
 from iotdb_cluster.client.tables.local_times import RepeatedHours, mostly_go_back
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.dates.datetimes import datetime_at

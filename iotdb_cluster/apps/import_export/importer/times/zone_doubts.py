@@ -13,8 +13,8 @@ import pyarrow as pa
 from iotdb_cluster.apps.import_export.importer.cells.dates import ORDERS
 from iotdb_cluster.apps.import_export.importer.cells.times import TimeReader
 from iotdb_cluster.apps.import_export.importer.layout import Layout, quoted, shown
-from iotdb_cluster.apps.import_export.importer.stated_units import IN_BRACKETS, unit_named, words_in
-from iotdb_cluster.apps.import_export.importer.stated_zones import (
+from iotdb_cluster.apps.import_export.importer.times.stated_units import IN_BRACKETS, unit_named, words_in
+from iotdb_cluster.apps.import_export.importer.times.stated_zones import (
     ABOUT_TIME,
     agrees,
     exact_zone,
@@ -24,7 +24,7 @@ from iotdb_cluster.apps.import_export.importer.stated_zones import (
     statement_in,
     zone_in,
 )
-from iotdb_cluster.apps.import_export.importer.time_columns import TIME_WORD, first_texts, numbers_in
+from iotdb_cluster.apps.import_export.importer.times.time_columns import TIME_WORD, first_texts, numbers_in
 from iotdb_cluster.client.tables.time_units import unit_of
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.precision import Precision

@@ -10,12 +10,12 @@ from time import time_ns
 
 import numpy as np
 
+from iotdb_cluster.apps.import_export.importer.comparing.points import Points, last_points, no_points, value_text
+from iotdb_cluster.apps.import_export.importer.comparing.read_back import MISSING, are_equal, read_back
 from iotdb_cluster.apps.import_export.importer.importer import ImportJob
 from iotdb_cluster.apps.import_export.importer.layout import printable
 from iotdb_cluster.apps.import_export.importer.loader import BadRows
 from iotdb_cluster.apps.import_export.importer.parts import Progress, all_parts
-from iotdb_cluster.apps.import_export.importer.points import Points, last_points, no_points, value_text
-from iotdb_cluster.apps.import_export.importer.read_back import MISSING, are_equal, read_back
 from iotdb_cluster.client.interactive.schema_lookup import SchemaLookup
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.columns.frames import Mask

@@ -8,7 +8,13 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.apps.import_export.importer.points import OF_TABLE, Names, Points, last_points, series_numbers
+from iotdb_cluster.apps.import_export.importer.comparing.points import (
+    OF_TABLE,
+    Names,
+    Points,
+    last_points,
+    series_numbers,
+)
 from iotdb_cluster.collisions.finding import find_collisions
 from iotdb_cluster.collisions.suspect_times import SuspectTimes
 from iotdb_cluster.sql.names import path_text

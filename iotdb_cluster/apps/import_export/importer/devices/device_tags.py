@@ -6,7 +6,7 @@ level 2, and tag values below that. So each level below the table needs a column
 
 from collections.abc import Sequence
 
-from iotdb_cluster.apps.import_export.importer.collector_paths import CollectorPaths
+from iotdb_cluster.apps.import_export.importer.devices.collector_paths import CollectorPaths
 from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, printable
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
 from iotdb_cluster.client.internal_session import InternalSession

@@ -11,8 +11,8 @@ import pyarrow as pa
 
 from iotdb_cluster.apps.import_export.importer.cells.times import UNITS
 from iotdb_cluster.apps.import_export.importer.layout import Layout, shown, time_options
-from iotdb_cluster.apps.import_export.importer.stated_units import stated_unit, unit_named, words_in
-from iotdb_cluster.apps.import_export.importer.time_columns import TIME_WORD, first_texts
+from iotdb_cluster.apps.import_export.importer.times.stated_units import stated_unit, unit_named, words_in
+from iotdb_cluster.apps.import_export.importer.times.time_columns import TIME_WORD, first_texts
 from iotdb_cluster.errors import ValueRefused
 
 _FRACTION_CODE = re.compile(r"[ .,:]*%[1-6]?f$")

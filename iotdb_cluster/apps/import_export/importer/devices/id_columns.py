@@ -10,7 +10,7 @@ import pyarrow.compute as pc
 
 from iotdb_cluster.apps.import_export.importer.cells.values import begins_with_readings, is_placeholder
 from iotdb_cluster.apps.import_export.importer.columns import is_series_heading
-from iotdb_cluster.apps.import_export.importer.device_columns import (
+from iotdb_cluster.apps.import_export.importer.devices.device_columns import (
     are_quantities,
     are_times_or_prices,
     is_value_heading,

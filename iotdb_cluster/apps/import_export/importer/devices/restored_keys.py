@@ -6,7 +6,7 @@ of the path stands for.
 
 from collections.abc import Iterable, Sequence
 
-from iotdb_cluster.apps.import_export.importer.collector_paths import CollectorPaths
+from iotdb_cluster.apps.import_export.importer.devices.collector_paths import CollectorPaths
 from iotdb_cluster.apps.import_export.importer.layout import listed
 from iotdb_cluster.apps.import_export.importer.sources.parquet_table import ParquetTable
 from iotdb_cluster.apps.import_export.importer.sources.published_table import PublishedTable

@@ -28,9 +28,9 @@ from iotdb_cluster.apps.import_export.importer.cells.times import (
 from iotdb_cluster.apps.import_export.importer.cells.values import begins_with_readings
 from iotdb_cluster.apps.import_export.importer.cells.zones import ABBREVIATION
 from iotdb_cluster.apps.import_export.importer.columns import is_series_heading
-from iotdb_cluster.apps.import_export.importer.compact_clocks import with_places
 from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, quoted, shown, time_options
-from iotdb_cluster.apps.import_export.importer.stated_units import stated_unit
+from iotdb_cluster.apps.import_export.importer.times.compact_clocks import with_places
+from iotdb_cluster.apps.import_export.importer.times.stated_units import stated_unit
 from iotdb_cluster.client.tables.time_units import unit_of
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.precision import Precision

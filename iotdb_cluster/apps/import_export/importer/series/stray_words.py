@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from iotdb_cluster.apps.import_export.importer.cells import values as kind
 from iotdb_cluster.apps.import_export.importer.columns import ValueColumn
 from iotdb_cluster.apps.import_export.importer.layout import TOOL, quoted, shown, types_option
-from iotdb_cluster.apps.import_export.importer.series_types import given_type, type_for
+from iotdb_cluster.apps.import_export.importer.series.series_types import given_type, type_for
 from iotdb_cluster.apps.import_export.importer.survey import WORDS_MAX, ImportProfile
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.names import path_text

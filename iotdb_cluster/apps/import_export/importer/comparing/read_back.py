@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.apps.import_export.importer.points import POINT, Names, Points
+from iotdb_cluster.apps.import_export.importer.comparing.points import POINT, Names, Points
 from iotdb_cluster.client.calls.device_calls import rows_in
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.collisions.finding import fingerprints

@@ -12,8 +12,8 @@ from iotdb_cluster.apps.import_export.importer.cells.values import begins_with_r
 from iotdb_cluster.apps.import_export.importer.cells.zones import ABBREVIATION, is_zone_name, offset_in
 from iotdb_cluster.apps.import_export.importer.columns import WHOLE, is_series_heading
 from iotdb_cluster.apps.import_export.importer.layout import Layout, quoted, shown, time_options
-from iotdb_cluster.apps.import_export.importer.stated_units import stated_unit
-from iotdb_cluster.apps.import_export.importer.time_columns import first_texts
+from iotdb_cluster.apps.import_export.importer.times.stated_units import stated_unit
+from iotdb_cluster.apps.import_export.importer.times.time_columns import first_texts
 
 _ZONE_HEADING = re.compile(r"time[ _.-]?zone|zeitzone|fuseau|zona horaria|时区|(?<![a-z])tz|utc|gmt", re.IGNORECASE)
 _OFFSET_HEADING = re.compile(r"(?:utc|gmt|tz|zone)[ _.-]?offset|offset\W?(?:from |to |_)?(?:utc|gmt)", re.IGNORECASE)

@@ -1,0 +1,1 @@
+"""Compares the points of an import with each other, and with those in the cluster."""

@@ -1,0 +1,1 @@
+"""Finds the device to which each row of a file belongs."""

@@ -1,0 +1,1 @@
+"""Chooses the type and the unit of each series that a file fills."""
