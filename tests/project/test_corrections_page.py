@@ -133,6 +133,8 @@ def test_the_recipes_keep_every_point_and_label(tmp_path, node_count):
             points = points_below(session, "root.plant")
             wait_for(lambda: last_values(points) == points_below(session, "root.hourly"), "the results have followed")
             assert () == send()
+            # The centre keeps the old path, but the DELETE has reached it there, too.
+            assert -9999 == history.pop(("pmup.bar", MARCH_6))
             assert history | points == points_below(session, CENTRE)
 
     (tmp_path / "journal").write_text("\n".join(json.dumps(line, default=str) for line in logs))
