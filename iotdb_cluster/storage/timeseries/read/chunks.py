@@ -343,8 +343,8 @@ class Chunk:
         """Return the begin and end of the rows with timestamps from `first` to `last` in each range of `parts`."""
         if len(self.parts) == 1:
             begin: int = self.parts.item(0, BEGIN)
-            times = self.source.times(self.number, slice(begin, self.parts.item(0, END)))
-            low, high = times.searchsorted(first), times.searchsorted(last, "right")
+            part_times = self.source.times(self.number, slice(begin, self.parts.item(0, END)))
+            low, high = part_times.searchsorted(first), part_times.searchsorted(last, "right")
             return np.atleast_1d(begin + low), np.atleast_1d(begin + high)
         times = self.source.lazy_times(self.number)
         begins, ends = self.parts[:, BEGIN].copy(), self.parts[:, END].copy()
