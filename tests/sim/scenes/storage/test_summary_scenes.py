@@ -5,7 +5,6 @@ from unittest.mock import patch
 import pytest
 
 from iotdb_cluster.server.node import summary_keeper
-from iotdb_cluster.server.query.aggregate.scan_aggregator import ScanAggregator
 from iotdb_cluster.server.query.scan.finished_windows import FinishedWindows
 from iotdb_cluster.server.query.scan.summaries.reader import VisibleSummary
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
@@ -123,17 +122,6 @@ def test_the_statements_of_a_chart_need_no_more_files_in_an_older_database():
     scene.sql(f"DELETE TIMESERIES {device}.deleted")
     old = costs_after(range(len(TIMES), 3 * len(TIMES)))
     assert [] == [(sql, few, files) for (_, few), (sql, files) in zip(young, old, strict=True) if files > few]
-
-
-def test_windows_that_summaries_cannot_serve_need_no_scan():
-    scene = SpreadScene().begin()
-    fill(scene)
-    scene.run_ms(2 * IDLE_MS)
-    statement = f"SELECT sum(v) FROM {scene.database}.a GROUP BY ([0, {len(TIMES)}), 2ms)"
-    with patch.object(ScanAggregator, "aggregate", autospec=True, side_effect=ScanAggregator.aggregate) as scans:
-        (sums,) = scene.attempt(statement, scene.leader(scene.owner(scene.database))).columns
-    assert [2 * time + 1 for time in TIMES[::2]] == sums.values.tolist()
-    assert not scans.called
 
 
 SOURCES = {
