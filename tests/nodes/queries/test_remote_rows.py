@@ -220,3 +220,12 @@ def test_an_older_node_fetches_its_rows_page_by_page(node, session, database):
             asked = IDL.FetchRowsRequest(header=struct_of(node.node), reader=reader, max_rows=10, deadline_ms=5_000)
             answers.append(client.fetchRows(asked))
     assert [times[:80], times[80:160], times[160:]] == [answer.values[0] for answer in answers]
+
+
+def test_a_row_with_only_the_tested_value_is_left_out(node, session, database):
+    device = f"{database}.d"
+    for time, values in enumerate([{"s": "5", "t": "1"}, {"t": "1"}, {"s": "6", "t": "2"}, {"s": "7", "t": "1"}]):
+        assert 200 == code(session.insert(device, time, **values))
+    assert [0, 3] == [row[0] for row in ask(session, f"SELECT s FROM {device} WHERE t = 1").rows]
+    answer = open_rows(node, of(f"{device}.s"), of(f"{device}.t"), condition=encode_condition(over(1)), limit=2)
+    assert struct.pack(">2q", 0, 3) == answer.time
