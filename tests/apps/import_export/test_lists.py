@@ -143,6 +143,16 @@ def test_what_is_in_doubt_is_refused_with_a_remedy(read_text, text, options, mes
     assert message in read_text(text, **options).refusal.message
 
 
+def test_a_number_that_a_double_would_round_keeps_its_column_text(read_text):
+    job = read_text("serial,mass\n9007199254740993,6.0e24\n0.5,0.5\n")
+    assert {"serial": ["9007199254740993", "0.5"], "mass": [6e24, 0.5]} == job.rows.to_pydict()
+
+
+def test_one_message_names_all_options(read_text):
+    message = read_text("name;since;price\nx;3/4/2024;1.002\ny;5/6/2024;1.003\n").refusal.message
+    assert "--time-format" in message and "--decimal" in message
+
+
 def test_long_columns_get_the_same_types(read_text):
     rows = [f"{row},part {row:x},14.03.2026,06:00,{'none' if row < 1_100 else 5}\n" for row in range(1_200)]
     job = read_text("id,name,day,begins,late\n" + "".join(rows))

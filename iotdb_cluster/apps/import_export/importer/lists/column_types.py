@@ -32,6 +32,7 @@ from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.relations import DECIMAL_MAX_DIGITS
+from iotdb_cluster.types.schema import EXACT_IN_DOUBLE
 
 _TIMESTAMP = pa.timestamp("us", "UTC")
 _PLAIN_TYPES = {
@@ -157,6 +158,7 @@ class ColumnConverter:
         converted = None
         if name in _PLAIN_TYPES and not (has_unit or has_plus or is_code):
             converted = self._numbers(column, kinds, name)
+            converted = converted._replace(is_bad=converted.is_bad | _are_rounded(converted.values, column.cells))
         elif name == "TEXT":
             converted = self._moments(column, _without(column.cells, has(kinds, kind.MARK)))
         if converted is not None and not converted.is_bad.any():
@@ -255,6 +257,14 @@ class ColumnConverter:
             times = times.copy()
             times[is_local] = np.maximum(*utc_times(times[is_local], zone, Precision.US))
         return _with_gaps(times, _TIMESTAMP, cells, is_bad)
+
+
+def _are_rounded(numbers: pa.Array, cells: pa.Array) -> Mask:
+    """Mark the cells that are written with all their digits, and are too large for a DOUBLE to keep these."""
+    if not pa.types.is_floating(numbers.type):
+        return np.zeros(len(cells), np.bool_)
+    is_large = mask_of(pc.greater_equal(pc.abs(numbers), float(EXACT_IN_DOUBLE)))
+    return is_large & ~_matches(cells, "[a-zA-Z]") if is_large.any() else is_large
 
 
 def _times_of_day(texts: pa.Array) -> _Converted:

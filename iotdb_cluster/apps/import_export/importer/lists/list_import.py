@@ -14,6 +14,7 @@ from iotdb_cluster.apps.import_export.importer.cells.values import cell_text, ma
 from iotdb_cluster.apps.import_export.importer.layout import ImportOptions, Layout, listed, printable, shown
 from iotdb_cluster.apps.import_export.importer.lists.column_types import ColumnConverter, FileColumn
 from iotdb_cluster.apps.import_export.importer.parts import Progress
+from iotdb_cluster.apps.import_export.importer.refusals import Refusals
 from iotdb_cluster.apps.import_export.importer.sources.containers import Spool, inputs_of
 from iotdb_cluster.apps.import_export.importer.sources.open_table import open_tables
 from iotdb_cluster.apps.import_export.importer.sources.parquet_table import ParquetTable, plain_column
@@ -115,8 +116,7 @@ def read_list(
             job.rows = _typed_rows(table, layout, on_progress)
         if layout.has_local_times and not is_zone_known:
             layout.doubts.append("it has local times, but the zone of this machine is unknown: pass --time-zone")
-        if layout.doubts:
-            raise ValueRefused(f"{layout.file}: {layout.doubts[0]}. Nothing was written")
+        Refusals().raise_with_doubts([layout])
     except (ValueRefused, PathIllegal, MalformedInput, RelationExists) as error:
         error.message = printable(error.message)
         job.refusal = error
