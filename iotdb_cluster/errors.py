@@ -210,7 +210,7 @@ class WrongType(ValueRefused):
 
 
 class TypeChanged(RequestError):
-    """The type of a series was widened after a reader had looked it up. The reader must begin again."""
+    """A series was widened or deleted after a reader had looked it up. The reader must begin again."""
 
     kind = ErrorKind.TYPE_CHANGED
 

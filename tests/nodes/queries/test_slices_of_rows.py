@@ -6,7 +6,8 @@ import numpy as np
 import pytest
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.server.query.scan import devices, row_scan
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.server.query.scan import devices, reverse_scan, row_scan
 from iotdb_cluster.server.requests.into import select_into
 from tests.nodes.asking import rows
 
@@ -80,6 +81,39 @@ def test_a_condition_on_other_devices_skips_the_times_before_its_matches(client,
         insert(client, f"{database}.d{number}.a", range(1_000), range(1_000))
     assert [(900, 900)] == rows(client, f"SELECT d1.a FROM {database} WHERE {where}")
     assert 900 == min(time for page in pages for time in page.times)
+
+
+@pytest.mark.parametrize(
+    ("query", "change"),
+    [
+        ("a FROM {}.d0", "DELETE TIMESERIES {}.d0.a"),
+        ("a FROM {}.d0", "DROP DATABASE {}"),
+        ("a FROM {}.d0 ORDER BY TIME DESC", "DELETE TIMESERIES {}.d0.a"),
+        ("a FROM {}.d0 ALIGN BY DEVICE", "DELETE TIMESERIES {}.d0.a"),
+        ("a FROM {}.* LIMIT 90", "DELETE TIMESERIES {}.d0.a"),
+        ("d1.a FROM {} WHERE d0.a > 0", "DELETE TIMESERIES {}.d0.a"),
+    ],
+)
+def test_a_query_fails_if_a_series_is_deleted_between_its_slices(client, database, monkeypatch, query, change):
+    for device in ("d0", "d1"):
+        insert(client, f"{database}.{device}.a", range(100), [1] * 100)
+    monkeypatch.setattr(row_scan, "SLICE_ROWS", 4)
+    monkeypatch.setattr(reverse_scan, "ROWS_AT_ONCE", 4)
+    monkeypatch.setattr(devices, "PAGE_CELLS", 20)
+    with client.query(f"SELECT {query.format(database)}", fetch_size=2) as result:
+        client.execute(change.format(database))
+        with pytest.raises(RequestError, match=f"{database}.d0.a was deleted or renamed while it was read"):
+            list(result)
+
+
+def test_a_series_without_values_in_later_slices_is_not_taken_as_deleted(client, database, monkeypatch):
+    insert(client, f"{database}.d0.a", range(20), range(20))
+    for path in ("d0.`b.c`", "`d*`.`*`", "`1`.`é f`"):
+        client.execute(f"INSERT INTO {database}.{path.replace('.', '(time, ', 1)}) VALUES (0, 1)")
+    monkeypatch.setattr(row_scan, "SLICE_ROWS", 4)
+    assert 20 == len(rows(client, f"SELECT ** FROM {database}"))
+    monkeypatch.setattr(devices, "PAGE_CELLS", 8)
+    assert 22 == len(rows(client, f"SELECT * FROM {database}.* ALIGN BY DEVICE"))
 
 
 def test_select_into_never_reads_what_it_has_written(client, database, monkeypatch):

@@ -78,11 +78,11 @@ class MatchCache:
 class CatalogReader:
     """Finds series for one query."""
 
-    def __init__(self, node: NodeParts, context: QueryContext) -> None:
+    def __init__(self, node: NodeParts, context: QueryContext, finder: RouteFinder | None = None) -> None:
         self._node = node
         self._context = context
         self._cache = node.caches.of(MatchCache)
-        self.finder = RouteFinder(node, context)
+        self.finder = finder or RouteFinder(node, context)
         self.members = self.finder.members
         """The local group members from which the found series should be read."""
         self.listings = ListingReader(self.finder)
