@@ -158,6 +158,9 @@ class Sample:
     def rewrite(self, tree):
         return tree
 
+    def has_table(self, schema, name):
+        return True
+
     def table(self, schema, name):
         return self._table
 

@@ -246,6 +246,9 @@ def test_an_extension_adds_tables_and_functions(database):
                 function.replace(exp.Literal.string("anna"))
             return tree
 
+        def has_table(self, schema, name):
+            return name == "pg_namespace"
+
         def table(self, schema, name):
             return pa.table({"name": database.engine.schemas()}) if name == "pg_namespace" else None
 
