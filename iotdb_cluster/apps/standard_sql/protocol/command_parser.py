@@ -37,14 +37,18 @@ _BOOLEANS = dict.fromkeys(("true", "on", "1"), True) | dict.fromkeys(("false", "
 _OFFSET = re.compile(r"(?i)\s*([-+]?)([0-9]{1,2})(?::([0-9]{2})(?::00)?|\s*hours?)\s*")
 
 
-def parse_statement(text: str, parse_query: Callable[[str], Query]) -> Statement:
-    """Parse one statement, without its semicolon, as a session command or else as a query. Raises `PgError`."""
-    parser = _Parser(text, parse_query)
+def parse_statement(text: str, parse_query: Callable[[str], Query], database: str) -> Statement:
+    """Parse one statement, without its semicolon, as a session command or else as a query. Raises `PgError`.
+
+    `database` is the name with which the client has connected.
+    """
+    parser = _Parser(text, parse_query, database)
     return parser.explain() or parser.command() or parse_query(text)
 
 
 class _Parser:
-    def __init__(self, text: str, parse_query: Callable[[str], Query]) -> None:
+    def __init__(self, text: str, parse_query: Callable[[str], Query], database: str) -> None:
+        self._database = database
         self._parse_query = parse_query
         self._text = text
         self._tokens = tokens_of(text)
@@ -173,11 +177,15 @@ class _Parser:
         return commands.Drop(RelationKind[kind.upper()], tuple(names), may_be_missing)
 
     def _relation_name(self) -> RelationName:
-        """Parse the name of a table or view. As in a query, the name of a database before its schema has no effect."""
+        """Parse the name of a table or view. Only the connection's own database may stand before its schema."""
         parts: list[Written] = []
         while not parts or (len(parts) < 3 and self._accept(".")):
             token = self._take(Kind.WORD, Kind.QUOTED)
             parts.append(Written(token.value, is_quoted=token.kind == Kind.QUOTED))
+        if len(parts) == 3 and parts[0].text != self._database:
+            first, second, name = (part.text for part in parts)
+            remedy = f'write schema.name, with quotes around a schema that has a dot, as in "{first}.{second}".{name}'
+            raise _unsupported(f"the cross-database reference {first}.{second}.{name}", remedy)
         return RelationName(parts[-2] if len(parts) > 1 else None, parts[-1])
 
     def _transaction_modes(self) -> tuple[bool, bool | None]:

@@ -228,7 +228,7 @@ class SqlServer:
                 engine.has_spilled,
                 engine.memory,
             )
-            session = SqlSession(engine, variables, guard, warn)
+            session = SqlSession(engine, variables, guard, warn, request.database)
             held.callback(session.portals.close_all)
             backend = Backend(
                 request.user,

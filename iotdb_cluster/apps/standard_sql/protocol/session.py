@@ -42,9 +42,13 @@ _NO_SNAPSHOT = "this port has no snapshots: as with READ COMMITTED, each stateme
 class SqlSession:
     """Runs the statements of one connection, and holds its transaction, prepared statements and portals.
 
-    Its methods report failures as `PgError`. `warn` sends a warning to the client."""
+    Its methods report failures as `PgError`. `warn` sends a warning to the client. `database` is the name with which
+    the client has connected."""
 
-    def __init__(self, engine: Engine, variables: Variables, guard: QueryGuard, warn: Callable[[str], None]) -> None:
+    def __init__(
+        self, engine: Engine, variables: Variables, guard: QueryGuard, warn: Callable[[str], None], database: str
+    ) -> None:
+        self._database = database
         self._engine = engine
         self._warn = warn
         self.variables = variables
@@ -66,7 +70,7 @@ class SqlSession:
             with self.guard.step(is_light=len(query) <= LIGHT_TEXT_MAX_CHARACTERS):
                 return parse(query, self.guard.statement_max_bytes)
 
-        return parse_statement(text, parse_query)
+        return parse_statement(text, parse_query, self._database)
 
     def describe(self, prepared: Prepared) -> pa.Schema | None:
         """Return the columns of a statement, or None if it returns no rows.

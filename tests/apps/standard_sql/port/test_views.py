@@ -173,7 +173,7 @@ def test_a_view_stores_only_the_schemas_of_other_databases(shop):
 
 def test_a_view_whose_source_is_gone_names_both_and_works_again_with_it(shop):
     shop.run("CREATE VIEW inner_view AS SELECT id FROM machines; CREATE VIEW report AS SELECT max(id) FROM inner_view")
-    shop.run("DROP TABLE machines")
+    shop.run("DROP TABLE works.@.machines")
     assert shop.error("SELECT * FROM report").startswith('42P01 view "@.inner_view" reads "@.machines", which does not')
     assert [] == shop.run("SELECT * FROM information_schema.columns WHERE table_name = 'report'")
     shop.store("machines", MACHINES)
@@ -203,6 +203,9 @@ def test_a_view_whose_source_is_gone_names_both_and_works_again_with_it(shop):
         ("DROP VIEW machines", '42809 "machines" is not a view: use DROP TABLE'),
         ("DROP TABLE machines, missing", '42P01 table "missing" does not exist'),
         ("DROP VIEW report; CREATE VIEW report AS SELECT missing", "42703"),
+        ("DROP TABLE plant.@.machines", "0A000 the cross-database reference plant.@.machines"),
+        ("DROP VIEW IF EXISTS plant.@.report", "0A000"),
+        ("CREATE VIEW plant.@.v AS SELECT 1", "0A000"),
         ("DROP TABLE machines CASCADE", "0A000"),
         ("BEGIN READ ONLY; DROP TABLE machines", "25006"),
         ("SET default_transaction_read_only = on; DROP VIEW report", "25006"),
