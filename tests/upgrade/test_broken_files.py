@@ -62,20 +62,20 @@ def test_a_store_opens_with_every_point(name):
 
 
 @pytest.mark.parametrize("is_widened", [False, True])
-@pytest.mark.parametrize("together", [False, True])
-def test_aggregates_take_the_statistics_of_the_right_column(together, is_widened):
+@pytest.mark.parametrize("by_points", [False, True])
+def test_aggregates_take_the_statistics_of_the_right_column(by_points, is_widened):
     store = opened(disk_of())
     if is_widened:
         apply(store, WidenPlan("root.opposite.east.level", DataType.DOUBLE, WidenStep.FINISH, ""))
     paths = [*RETYPED, *[f"{device.path}.s079" for device in DEVICES]]
     types = {path: store.schema.series(path)[0].data_type for path in paths if not path.endswith("running")}
     expected = {(path, function): [plain(POINTS[path])] for path in types for function, plain in PLAIN.items()}
-    assert expected == aggregated(store, types, PLAIN, together=together)
+    assert expected == aggregated(store, types, PLAIN, by_points=by_points)
 
     hours = range(START, START + BROKEN_TURNS * TURN_MS, HOUR)
     windows = Windows(START, hours.stop - 1, HOUR, HOUR)
     for function, plain in PLAIN.items():
-        found = aggregated(store, types, [function], windows=windows, together=together)
+        found = aggregated(store, types, [function], windows=windows, by_points=by_points)
         for path in types:
             by_hour = [[point for point in POINTS[path] if hour <= point[0] < hour + HOUR] for hour in hours]
             assert [plain(points) for points in by_hour if points] == found[path, function]
