@@ -419,7 +419,7 @@ def test_existing_points_are_read_strongly_whatever_the_setting(server, dest, me
     server.run("backup", dest)
     begin, levels = DeviceService._begin, set()
     monkeypatch.setattr(
-        DeviceService, "_begin", lambda self, login, *more: levels.add(login.consistency) or begin(self, login, *more)
+        DeviceService, "_begin", lambda self, login, **more: levels.add(login.consistency) or begin(self, login, **more)
     )
     merge()
     assert {"strong"} == levels
