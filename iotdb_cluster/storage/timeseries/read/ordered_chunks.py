@@ -80,4 +80,5 @@ def _by_start_of_source(parts: Positions) -> Positions:
     starts = np.full(sources.max(initial=0) + 1, GREATEST_TIME)
     np.minimum.at(starts, sources, parts[:, FIRST])
     order = starts[sources].argsort(kind="stable")
-    return parts.take(order, axis=0)
+    found: Positions = parts[order]
+    return found
