@@ -544,7 +544,8 @@ def test_an_export_that_needs_too_much_memory_names_the_form_that_needs_less(tmp
                     f"root.many.d{number}", list("abcdefghijklmnopqrst"), ["INT64"] * 20, times, [times] * 20
                 )
         node = ("--node", "{}:{}".format(*small.client_address))
-        refused = CliRunner().invoke(main.app, ["export", "root", str(file), *node])
+        assert "500 rows\n" == CliRunner().invoke(main.app, ["export", "root", str(file), *node]).stdout
+        refused = CliRunner().invoke(main.app, ["export", "SELECT ** FROM root.many ORDER BY d0.a", str(file), *node])
         assert "or add ALIGN BY DEVICE" in str(refused.exception)
         done = CliRunner().invoke(main.app, ["export", "SELECT * FROM root.** ALIGN BY DEVICE", str(file), *node])
         assert "15000 rows\n" == done.stdout
