@@ -133,6 +133,7 @@ def test_every_line_below_the_headings_is_a_row(read_text, text, options, expect
         ("id,d\n1,01/02/2026\n", {}, "pass --time-format dmy or --time-format mdy, or --types 'd=TEXT'"),
         ("id;n\n1;1.234\n", {}, "may be a decimal mark or separate thousands"),
         ("", {}, "the file is empty"),
+        ("id,a\n", {"replace": True}, "has no rows, so --replace would empty shop.list"),
         ("id\n1\n", {"table": "machines"}, "such as shop.machines"),
         ("id\n1\n", {"table": "shop.all_devices"}, "every database has the table all_devices"),
         ("id\n1\n", {"prefix": "root.shop"}, "--prefix is for points"),

@@ -114,6 +114,11 @@ def read_list(
             assert not isinstance(table, Path), "a list is never taken for line protocol"
             check_options(options, [layout])
             job.rows = _typed_rows(table, layout, on_progress)
+        if layout.replace and not job.rows.num_rows:
+            raise ValueRefused(
+                f"{layout.file} has no rows, so --replace would empty {shown(options.table)}. Nothing was written. "
+                "If you want an empty table, remove the old one with DROP TABLE, and import without --replace"
+            )
         if layout.has_local_times and not is_zone_known:
             layout.doubts.append("it has local times, but the zone of this machine is unknown: pass --time-zone")
         Refusals().raise_with_doubts([layout])
