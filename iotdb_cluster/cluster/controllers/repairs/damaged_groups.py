@@ -50,7 +50,7 @@ class DamagedGroup:
 
 
 class DamagedGroups:
-    """The state of this node's repairs. Only the repair thread and the turns that it waits for change it.
+    """The state of this node's repairs. Once the node has started, only the repair thread and its turns change it.
 
     `post_context` tells all data groups the position of the meta log and the removed nodes.
     """
