@@ -54,7 +54,10 @@ class PlanKind(IntEnum):
     IN_SLOTS = 82
     """Data group, format 4. `slots | plan`: a plan that applies only if the group serves these slots."""
     COPY_SERIES = 83
-    """Data group, format 4. Like CREATE_SERIES, for the restore of a spread database."""
+    """Data group, format 4. Like CREATE_SERIES, for the restore of a spread database.
+
+    A series may have the path of a device, because the two may have been saved from different groups.
+    """
     OF_INCARNATIONS = 84
     """Format 5. `3 bytes | i32 n | i64[n] incarnations | plan`: a plan for these incarnations of its databases."""
     BLOCK_LIST = 85

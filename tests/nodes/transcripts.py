@@ -1,4 +1,17 @@
-"""Transcripts of the original's client calls: their file, their connections, and their values on the wire and back."""
+"""Transcripts of the original's client calls: their file, their connections, and their values on the wire and back.
+
+The server was empty, created missing series, and had the zone +08:00. A step has a `call`, its `args` and its `reply`.
+These keys may stand beside them:
+
+- `bind` gives a name to the id in the reply. Such names begin with `$`.
+- `conn` names the connection, if the scenario has several.
+- `order` lists what has no defined order: `rows` or `columns`.
+- `keep` restricts the rows of a statement about the whole server to a prefix.
+- `ignore` lists fields that are not compared, and `codes` other acceptable codes.
+- `oddity` says how IoTDB 0.10 misbehaves in this step.
+
+If the reply is an `exception` or a broken connection, any failure is accepted.
+"""
 
 import json
 import struct

@@ -71,7 +71,7 @@ class MetaClient(NodeClient):
     def remove_node(self, ip: str, meta_port: int, identifier: NodeId | None = None) -> int:
         """Ask the cluster to remove the node at this address, and return the response code of `removeNode`.
 
-        The codes are listed in docs/internals/wire/cluster.md.
+        The codes are listed in thrift/cluster.thrift.
 
         `identifier` chooses between two nodes with this address.
         """

@@ -15,7 +15,7 @@ from iotdb_cluster.types.helpers.passwords import has_parameters, salt_of
 from iotdb_cluster.types.paths import is_prefix
 
 NAME_MIN_CHARACTERS = 4
-"""The minimum length of names and passwords (docs/internals/wire/client-2020.md)."""
+"""The minimum length of names and passwords, as in IoTDB 0.10."""
 
 
 class AccountRefused(RequestError):

@@ -228,7 +228,7 @@ def number(given: Answer) -> int:
 def heartbeat_response(given: HeartbeatAnswer, me: Node, header: structs.Node | None) -> structs.HeartBeatResponse:
     """Convert the response to a heartbeat to its struct.
 
-    A leader whose term is outdated gets only the newer term (docs/internals/wire/cluster.md).
+    A leader whose term is outdated gets only the newer term, as in IoTDB 0.10.
     """
     if given.verdict is not Verdict.AGREE:
         return structs.HeartBeatResponse(term=number(given), requirePartitionTable=False)

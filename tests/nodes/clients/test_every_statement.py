@@ -1,4 +1,4 @@
-"""Every statement of docs/internals/wire/client-2020.md through each call that takes statements."""
+"""Every statement of IoTDB 0.10 through each call that takes statements."""
 
 import pytest
 

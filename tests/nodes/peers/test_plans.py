@@ -1,4 +1,4 @@
-"""executeNonQueryPlan: any plan, on either port of any node, with whatever header (docs/internals/wire/cluster.md)."""
+"""executeNonQueryPlan: any plan, on either port of any node, with whatever header."""
 
 import struct
 

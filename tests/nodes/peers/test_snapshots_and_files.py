@@ -1,4 +1,4 @@
-"""pullSnapshot and readFile: what a leader offers, and nothing else (docs/internals/wire/cluster.md)."""
+"""pullSnapshot and readFile: what a leader offers, and nothing else."""
 
 import io
 

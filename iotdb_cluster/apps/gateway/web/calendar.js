@@ -1,4 +1,5 @@
 // The calendar of the browser's time zone. The ticks and windows of charts and the rows of downloads all come from here.
+// If the browser and the nodes have different rules for a zone, the days of a download may begin an hour off.
 //
 // An interval divides all time into parts, such as hours or months. `ms` is the usual length of a part, and `next` gives
 // the first start of a part after a time. An interval of days or months also has `sql`, its length in GROUP BY.
