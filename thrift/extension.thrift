@@ -220,7 +220,8 @@ struct DeviceScan {
 struct ScanGroupRequest {
   1: required cluster.Node header
   2: required string database
-  3: required DeviceScan scan
+  /** Only nodes of 0.13.0 fill it, in place of `whole_scan`, and only they require it. */
+  3: optional DeviceScan scan
   /** other measurements count as missing; absent: all are readable */
   4: optional list<string> readable
   5: required i32 max_cells
@@ -230,7 +231,7 @@ struct ScanGroupRequest {
   7: required i32 slot_count
   8: required string consistency
   9: required i64 deadline_ms
-  10: optional binary whole_scan  // since format 7, as in queryDevices; it replaces `scan`, which then has no devices
+  10: optional binary whole_scan  // as in queryDevices
 }
 
 /** Since format 6: the changed times of a database that a data group has yet to report to the meta group. */

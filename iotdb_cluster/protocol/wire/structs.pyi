@@ -367,7 +367,7 @@ class ScanAnswer(_Struct):
 class ScanGroupRequest(_Struct):
     header: Node
     database: str
-    scan: DeviceScan
+    scan: DeviceScan | None = ...
     readable: Sequence[str] | None = ...
     max_cells: int
     slots: Sequence[int]

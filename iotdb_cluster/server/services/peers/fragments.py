@@ -71,12 +71,12 @@ class RemoteFragments:
 
     async def scan_devices(self, at: Node, request: ScanRequest) -> DevicePage:
         readable = request.scan.readable
-        is_encoded = request.scan.has_clauses or request.scan.takes_sparse_pages
         struct = structs.ScanGroupRequest(
             header=self._header(request.group),
             database=request.database,
-            scan=_scan_struct(replace(request.scan, devices=[]) if is_encoded else request.scan),
-            whole_scan=encode_scan(request.scan) if is_encoded else None,
+            # Nodes of 0.13.0 demand this field, but do not read it. Delete when the minimum format is 14.
+            scan=structs.DeviceScan(devices=[], first=0, last=0, rows=0),
+            whole_scan=encode_scan(request.scan),
             readable=None if readable is None else sorted(readable),
             max_cells=request.max_cells,
             slots=request.slots,
@@ -241,7 +241,10 @@ def _read(request: _ReadStruct) -> tuple[GroupId, str, int]:
     return convert.group_of(request.header), request.consistency, request.deadline_ms
 
 
-def _scan_of(request: structs.DeviceScan) -> DeviceScan:
+def _scan_of(request: structs.DeviceScan | None) -> DeviceScan:
+    """Read a scan without clauses from a node of 0.13.0. Delete when the minimum format is 14."""
+    if request is None:
+        raise MalformedInput("the request has no scan")
     return DeviceScan(
         devices=[stored_path(device) for device in request.devices],
         measurements=None if request.measurements is None else frozenset(stored_nodes(request.measurements)),
@@ -249,18 +252,6 @@ def _scan_of(request: structs.DeviceScan) -> DeviceScan:
         last=request.last,
         rows=ordinal(RowChoice, request.rows, "choice of rows"),
         resume=request.resume,
-    )
-
-
-def _scan_struct(scan: DeviceScan) -> structs.DeviceScan:
-    measurements = None if scan.measurements is None else sorted(scan.measurements)
-    return structs.DeviceScan(
-        devices=list(scan.devices),
-        measurements=measurements,
-        first=scan.first,
-        last=scan.last,
-        rows=int(scan.rows),
-        resume=scan.resume,
     )
 
 
