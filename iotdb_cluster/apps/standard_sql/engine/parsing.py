@@ -64,6 +64,8 @@ class Query:
     form: str | None = None
     """The text from which the tree was parsed, or None if it is too long to be cached."""
     literals: tuple[str, ...] = ()
+    full_names: tuple[tuple[str, str, str], ...] = ()
+    """The database, the schema and the name of each table for which the query gives all three."""
 
 
 def check_arrays(values: Iterable[object], most_bytes: float) -> None:
@@ -167,7 +169,12 @@ def _query_of(text: str, most_bytes: float) -> Query:
     _unify_memberships(tree)
     name_columns(tree, text)
     replace_range_tests(tree)
-    return Query(tree, _parameter_count(tree), is_explain, frozenset(zones_in(tree)))
+    full_names = tuple(
+        (node.catalog, node.db, node.table if isinstance(node, exp.Column) else node.name)
+        for node in tree.find_all(exp.Table, exp.Column)
+        if node.catalog
+    )
+    return Query(tree, _parameter_count(tree), is_explain, frozenset(zones_in(tree)), full_names=full_names)
 
 
 def _unify_memberships(tree: exp.Expr) -> None:

@@ -10,6 +10,7 @@ from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.apps.standard_sql.protocol import commands
 from iotdb_cluster.apps.standard_sql.protocol.commands import Command, Statement
 from iotdb_cluster.apps.standard_sql.protocol.tokens import Kind, Token, tokens_of
+from iotdb_cluster.types.processes.sql_process import ALL_DATABASES
 from iotdb_cluster.types.relations import RelationKind
 
 _SPELLED_OUT = {
@@ -43,7 +44,7 @@ def parse_statement(text: str, parse_query: Callable[[str], Query], database: st
     `database` is the name with which the client has connected.
     """
     parser = _Parser(text, parse_query, database)
-    return parser.explain() or parser.command() or parse_query(text)
+    return parser.explain() or parser.command() or parser.query(text)
 
 
 class _Parser:
@@ -61,7 +62,7 @@ class _Parser:
         is_json = self._explain_options()
         if self._accept("execute"):
             return commands.ExplainPrepared(self._name(), self._null_arguments(), is_json)
-        query = self._parse_query(f"EXPLAIN {self._text[self._take().start :]}")
+        query = self.query(f"EXPLAIN {self._text[self._take().start :]}")
         return commands.ExplainAsJson(query) if is_json else query
 
     def _explain_options(self) -> bool:
@@ -88,6 +89,12 @@ class _Parser:
         if self._peek() is not None:
             raise self._syntax_error()
         return count
+
+    def query(self, text: str) -> Query:
+        query = self._parse_query(text)
+        for parts in query.full_names:
+            self._check_database(*parts)
+        return query
 
     def command(self) -> Command | None:
         first = self._take()
@@ -160,7 +167,7 @@ class _Parser:
                 columns.append(self._name())
         self._expect("as")
         text = self._text[self._take().start :]
-        query = self._parse_query(text)
+        query = self.query(text)
         if query.is_explain or query.parameter_count:
             raise PgError(SqlState.SYNTAX_ERROR, "a view needs a query without parameters and without EXPLAIN")
         return commands.CreateView(name, tuple(columns), text, replaces)
@@ -177,16 +184,21 @@ class _Parser:
         return commands.Drop(RelationKind[kind.upper()], tuple(names), may_be_missing)
 
     def _relation_name(self) -> RelationName:
-        """Parse the name of a table or view. Only the connection's own database may stand before its schema."""
         parts: list[Written] = []
         while not parts or (len(parts) < 3 and self._accept(".")):
             token = self._take(Kind.WORD, Kind.QUOTED)
             parts.append(Written(token.value, is_quoted=token.kind == Kind.QUOTED))
-        if len(parts) == 3 and parts[0].text != self._database:
-            first, second, name = (part.text for part in parts)
-            remedy = f'write schema.name, with quotes around a schema that has a dot, as in "{first}.{second}".{name}'
-            raise _unsupported(f"the cross-database reference {first}.{second}.{name}", remedy)
+        if len(parts) == 3:
+            self._check_database(*(part.text for part in parts))
         return RelationName(parts[-2] if len(parts) > 1 else None, parts[-1])
+
+    def _check_database(self, database: str, schema: str, name: str) -> None:
+        """Refuse a name in three parts, unless it begins with the connection's database or, like a path, with root."""
+        if database not in (self._database, ALL_DATABASES):
+            remedy = (
+                f'write schema.name, with quotes around a schema that has a dot, as in "{database}.{schema}".{name}'
+            )
+            raise _unsupported(f"the cross-database reference {database}.{schema}.{name}", remedy)
 
     def _transaction_modes(self) -> tuple[bool, bool | None]:
         """Parse the modes after BEGIN or SET TRANSACTION.
@@ -256,7 +268,7 @@ class _Parser:
         self._expect("cursor")
         is_held = self._accept("with hold", "without hold") == "with hold"
         self._expect("for")
-        query = self._parse_query(self._text[self._take().start :])
+        query = self.query(self._text[self._take().start :])
         return commands.Declare(name, query, is_binary="binary" in options, is_held=is_held)
 
     def _fetch(self, *, only_moves: bool) -> Command:
@@ -290,7 +302,7 @@ class _Parser:
             query = f"SELECT {columns}\nFROM {self._text[(start or end).start : end.end]}"
         if not self._accept("to stdout"):
             return None
-        return commands.CopyOut(self._parse_query(query), _copy_format(self._copy_options()))
+        return commands.CopyOut(self.query(query), _copy_format(self._copy_options()))
 
     def _in_parentheses(self) -> str:
         opening, depth = self._take(), 1

@@ -162,6 +162,19 @@ def test_the_query_around_a_view_cannot_change_what_it_reads(shop):
         assert shop.error(sql).startswith('42703 view "@.north" does not work: column "hall" does not exist')
 
 
+def test_only_the_own_database_or_root_may_stand_before_a_schema(shop):
+    for database in ("works", "root"):
+        assert [(3,)] == shop.run(f"SELECT count({database}.@.machines.id) FROM {database}.@.machines WHERE id < 4")
+    for sql in (
+        "SELECT * FROM plant.@.machines",
+        "SELECT 1 WHERE 1 IN (SELECT id FROM plant.@.machines)",
+        "SELECT plant.@.machines.id FROM @.machines",
+        "EXPLAIN SELECT * FROM plant.@.machines",
+        "CREATE VIEW v AS SELECT * FROM plant.@.machines",
+    ):
+        assert shop.error(sql).startswith("0A000 the cross-database reference plant.@.machines is not supported")
+
+
 def test_a_view_stores_only_the_schemas_of_other_databases(shop):
     shop.run("SET search_path = @, works")
     shop.run("""CREATE VIEW a AS SELECT @.line.kw, 'ä 2024-03-31T00:00:00Z' /* é */ AS s FROM "@".line, press""")
