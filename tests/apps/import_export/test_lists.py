@@ -46,6 +46,7 @@ def utc(*parts):
     [
         (["3", "n/a", "-9007199254740993"], "bigint", [3, None, -9007199254740993]),
         (["1,5", "1.234,25", ""], "double precision", [1.5, 1234.25, None]),
+        (["1.10", "2.5", "0", "0.0", "0.00", "11.0"], "double precision", [1.1, 2.5, 0, 0, 0, 11]),
         (["1.200.000", "1.500"], "bigint", [1_200_000, 1_500]),
         (["true", "FALSE"], "boolean", [True, False]),
         (["0", "1"], "bigint", [0, 1]),
@@ -76,6 +77,7 @@ def test_a_column_gets_the_type_of_its_values(read_text, cells, type_text, value
         ["12E3", "400"],
         ["5 kW", "7 kW"],
         ["1.2.10", "1.3.11"],
+        ["1.9", "1.10", "1.1"],
         ["1000-10-1", "1000-10-2"],
         ["1:20", "2:30"],
         ["2026-01-01 - 2026-02-01", "2026-02-01 - 2026-03-01"],
@@ -142,6 +144,15 @@ def test_every_line_below_the_headings_is_a_row(read_text, text, options, expect
 )
 def test_what_is_in_doubt_is_refused_with_a_remedy(read_text, text, options, message):
     assert message in read_text(text, **options).refusal.message
+
+
+def test_a_note_names_two_spellings_that_would_become_one_number(read_text):
+    text = "version,name\n1.1,a\n1.2,b\n1.10,c\n"
+    (note,) = read_text(text).layout.notes
+    assert note.endswith(
+        "because '1.1' and '1.10' would be the same number. If they are, pass --types 'version=DOUBLE'"
+    )
+    assert [1.1, 1.2, 1.1] == columns(read_text(text, types={"version": "DOUBLE"}))["version"]
 
 
 def test_a_number_that_a_double_would_round_keeps_its_column_text(read_text):

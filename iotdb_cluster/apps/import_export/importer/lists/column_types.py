@@ -156,6 +156,13 @@ class ColumnConverter:
         has_plus = name == "INT64" and _any_matches(column.cells, r"^\s*\+\d{6}")
         is_code = union & kind.FRACTIONS == kind.REAL and _any_matches(column.cells, r"\d[eE]\d")
         converted = None
+        if name == "DOUBLE" and not has_unit and (spellings := _spellings_of_one_number(column.cells)):
+            self._layout.notes.append(
+                f"the column '{shown(column.name)}' is text because '{shown(spellings[0])}' and "
+                f"'{shown(spellings[1])}' would be the same number. If they are, "
+                f"pass {types_option(column.name, 'DOUBLE')}"
+            )
+            return self._texts(column.cells)
         if name in _PLAIN_TYPES and not (has_unit or has_plus or is_code):
             converted = self._numbers(column, kinds, name)
             converted = converted._replace(is_bad=converted.is_bad | _are_rounded(converted.values, column.cells))
@@ -265,6 +272,19 @@ def _are_rounded(numbers: pa.Array, cells: pa.Array) -> Mask:
         return np.zeros(len(cells), np.bool_)
     is_large = mask_of(pc.greater_equal(pc.abs(numbers), float(EXACT_IN_DOUBLE)))
     return is_large & ~_matches(cells, "[a-zA-Z]") if is_large.any() else is_large
+
+
+def _spellings_of_one_number(cells: pa.Array) -> list[str]:
+    """Return two cells that differ only by their last zeros, as the versions `1.1` and `1.10` do, or else none.
+
+    `1`, `1.0` and `1.00` do not count, because they are equal as versions, too.
+    """
+    spellings = pc.utf8_trim_whitespace(cells.filter(_matches(cells, r"^\s*\d+\.\d*[1-9]0*\s*$"))).unique()
+    numbers = pc.utf8_rtrim(spellings, "0")
+    counts = numbers.value_counts()
+    for number in counts.field("values").filter(pc.greater(counts.field("counts"), 1))[:1]:
+        return sorted(spellings.filter(pc.equal(numbers, number)).to_pylist())[:2]
+    return []
 
 
 def _times_of_day(texts: pa.Array) -> _Converted:
