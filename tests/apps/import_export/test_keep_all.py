@@ -143,6 +143,28 @@ def test_rows_that_overlapping_files_share_are_stored_once(tmp_path, files, expe
     assert [expected] == list(imported(*paths, keep_all=True).values.values())
 
 
+@pytest.mark.parametrize("names", ["v vw", "vw v", "v vw vw", "uv vw", "v vw uvw"])
+@pytest.mark.parametrize("suffix", ["csv", "lp"])
+def test_overlapping_files_with_different_columns_share_their_rows(tmp_path, names, suffix):
+    rows = [(time, {"u": -number - 0.5, "v": value, "w": number + 0.5}) for number, (time, value) in enumerate(BURST)]
+    paths = [tmp_path / f"{number}.{suffix}" for number, _ in enumerate(names.split())]
+    for path, own in zip(paths, names.split(), strict=True):
+        if suffix == "csv":
+            write(path, [(time, *map(values.get, own)) for time, values in rows], ",".join(["time", *own]))
+        else:
+            fields = [",".join(f"{name}={values[name]}" for name in own) for _, values in rows]
+            path.write_text("".join(f"m {text} {T + time}\n" for text, (time, _) in zip(fields, rows, strict=True)))
+    expected = {name: {T + at: values[name] for at, (_, values) in enumerate(rows)} for name in names.replace(" ", "")}
+    assert expected == {path[-1]: points for path, points in imported(*paths, keep_all=True).points.items()}
+
+
+def test_a_row_that_differs_in_a_shared_column_is_no_copy(tmp_path):
+    first = write(tmp_path / "a.csv", [(0, 1.5, 2.5)], "time,u,v")
+    second = write(tmp_path / "b.csv", [(0, 1.5, 3.5, 4.5)], "time,u,v,w")
+    expected = {"u": {T: 1.5, T + 1: 1.5}, "v": {T: 2.5, T + 1: 3.5}, "w": {T + 1: 4.5}}
+    assert expected == imported(first, second, keep_all=True).points
+
+
 def test_rows_of_two_files_that_only_swap_their_values_are_no_copies(tmp_path):
     files = [write(tmp_path / f"{row[1]}.csv", [row], "time,v,w") for row in ((0, 1.5, 2.5), (0, 2.5, 1.5))]
     assert {"v": [1.5, 2.5], "w": [2.5, 1.5]} == imported(*files, keep_all=True).values

@@ -4,14 +4,15 @@ The rows of a file may come in any order, and need not fit into memory. So one p
 resolved in the order of time, as a collector's requests would be. The result is how far each row moves.
 
 Files may overlap, as two exports of one log do. A row that an earlier file also has is a *copy*, and moves with its
-original instead of taking a timestamp of its own.
+original instead of taking a timestamp of its own. If the two have different columns, they must share at least one
+column, and agree in all that they share.
 """
 
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
-from itertools import pairwise, starmap
+from itertools import chain, pairwise, starmap
 from pathlib import Path
 from typing import IO, NamedTuple
 
@@ -79,8 +80,8 @@ class RowMover:
             runs, first_rows = _saved_points(sources, file, on_progress)
             shifts = np.memmap(directory / "shifts", np.int32, "w+", shape=first_rows[-1])
             for points in _in_order_of_time(runs):
-                copies, originals = _copies_among(points, first_rows)
-                write = _PointsWrite(points[~np.isin(points["row"], copies)], self._names)
+                distinct, copies, originals = _without_copies(points, first_rows)
+                write = _PointsWrite(distinct, self._names)
                 resolution = resolve_with(write, rule, memory, partial(self._fill, write))
                 for row, series, *_ in resolution.refused:
                     return Moves(sources, 0, 0, Example(series, write.times.item(row)))
@@ -133,24 +134,66 @@ class _PointsWrite(RowsWrite):
         return hashes_of(self._values.names) + self.times[self._values.rows]
 
 
-def _copies_among(points: Points, first_rows: Sequence[int]) -> tuple[Positions, Positions]:
-    """Return the numbers of the rows that repeat a row of an earlier file, and those of their originals.
+def _without_copies(points: Points, first_rows: Sequence[int]) -> tuple[Points, Positions, Positions]:
+    """Return the points with each copy joined to its original, the numbers of the copies, and those of the originals.
 
     Equal rows within one file are events of their own, as in `on`, `off`, `on`. So the second of them is a copy only if
     an earlier file has two, too. `first_rows` has the number of each file's first row.
     """
     if np.ptp(np.searchsorted(first_rows, points["row"], "right")) == 0:
-        return NO_ROWS, NO_ROWS
+        return points, NO_ROWS, NO_ROWS
     numbers, row_of = np.unique(points["row"], return_inverse=True)
+    files = np.searchsorted(first_rows, numbers, "right")
     cells = _mixed(series_numbers(points))
     for part in (points["time"], points["rest_ns"].clip(0), points["value"]):
         cells = _mixed(cells + part)
     contents = np.zeros(len(numbers), np.int64)
     np.add.at(contents, row_of, cells)
-    _, occurrences = _first_of_equal_rows(contents, np.searchsorted(first_rows, numbers, "right"))
-    originals, earlier_files = _first_of_equal_rows(contents, occurrences)
-    is_copy = earlier_files > 0
-    return numbers[is_copy], numbers[originals[is_copy]]
+    _, occurrences = _first_of_equal_rows(contents, files)
+    equal_rows, _ = _first_of_equal_rows(contents, occurrences)
+
+    is_kept = equal_rows[row_of] == row_of
+    points, row_of = points[is_kept], row_of[is_kept]
+    originals = _with_other_columns(equal_rows, files, row_of, series_numbers(points), cells[is_kept])
+    points["row"] = numbers[originals[row_of]]
+    is_copy = originals != np.arange(len(numbers))
+    return points, numbers[is_copy], numbers[originals[is_copy]]
+
+
+def _with_other_columns(
+    equal_rows: Positions, files: Positions, row_of: Positions, series: Keys, cells: Keys
+) -> Positions:
+    """Return the original of each row, also if the two have different columns. A row that is no copy is its own.
+
+    `equal_rows` has the originals with the same columns, and `files` the file of each row. The other arguments have an
+    item for each point of these originals. A cell stands for the series, the time and the value of a point.
+    """
+    order, has_next = find_replaced(cells)
+    is_shared = has_next & (np.diff(files[row_of[order]], append=0) != 0)
+    if not is_shared.any():
+        return equal_rows
+    chosen = np.isin(row_of, row_of[np.isin(cells, cells[order[is_shared]])])
+    cells_of: dict[int, dict[int, int]] = {}
+    for row, number, cell in np.column_stack([row_of, series, cells])[chosen].tolist():
+        cells_of.setdefault(row, {})[number] = cell
+
+    originals, file_of = np.arange(len(files)), files.tolist()
+    # A file has each original only once, itself or as a copy.
+    taken = set(zip(file_of, equal_rows.tolist(), strict=True))
+    rows_with: dict[int, list[int]] = {}
+    for row, own in sorted(cells_of.items()):
+        candidates = chain.from_iterable(sorted([rows_with.get(cell, []) for cell in own.values()], key=len))
+        for other in candidates:
+            if (file_of[row], other) not in taken and (own | cells_of[other]).items() >= own.items():
+                originals[row] = other
+                taken.add((file_of[row], other))
+                cells_of[other] |= own
+                break
+        else:
+            for cell in own.values():
+                rows_with.setdefault(cell, []).append(row)
+    joined: Positions = originals[equal_rows]
+    return joined
 
 
 def _first_of_equal_rows(contents: Keys, groups: Positions) -> tuple[Positions, Positions]:
