@@ -58,7 +58,7 @@ FIRST_UNTESTED_RELEASES = {
     "duckdb": "2.1.0",
     "paho-mqtt": "2.3.0",
     "pyarrow": "28.0.0",
-    "sqlglot": "30.42.1",
+    "sqlglot": "30.44.1",
     "thriftpy2": "0.8.0",
     "typer": "0.38.0",
     "uvicorn": "0.60.0",
