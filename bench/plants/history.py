@@ -20,7 +20,6 @@ from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.jobs.check import file_number
 from iotdb_cluster.storage.timeseries.jobs.job import file_name
 from iotdb_cluster.storage.timeseries.ordering.planning import OrderingLimits, due_spans
-from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from iotdb_cluster.storage.timeseries.parquet.file_form import rows_suit_sparse_form
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest, save_manifest
@@ -28,6 +27,7 @@ from iotdb_cluster.storage.timeseries.parquet.writer import FilePlan
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from iotdb_cluster.types.precision import Precision
+from tests.storage.timeseries.manifests import load_manifest
 
 POINT_BYTES = 1.16
 """What a point of a random walk with two decimals takes in a node's files."""

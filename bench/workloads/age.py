@@ -19,8 +19,8 @@ from bench.run import Run
 from bench.systems.cluster import Cluster
 from bench.systems.system import wait_for
 from iotdb_cluster.storage.logstore.disk import RealDisk
-from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from tests.storage.timeseries.manifests import load_manifest
 
 YOUNG_DAYS = 36
 YEAR_DAYS = 365

@@ -18,7 +18,7 @@ from bench.systems.cluster import Cluster
 from bench.systems.servers import InfluxDb
 from bench.systems.system import wait_for
 from iotdb_cluster.storage.logstore.disk import RealDisk
-from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
+from tests.storage.timeseries.manifests import load_manifest
 
 DAY_MS = 86_400_000
 ROWS_A_DAY = 8_640

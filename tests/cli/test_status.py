@@ -12,13 +12,13 @@ from iotdb_cluster.cli import cluster_commands, main
 from iotdb_cluster.cli.status_tables import show_status
 from iotdb_cluster.cli.target import address_of, addresses_of, meta_node
 from iotdb_cluster.client.admin import status as admin
-from iotdb_cluster.client.admin.status import ask_cluster, merge_reports
+from iotdb_cluster.client.admin.status import ask_cluster
 from iotdb_cluster.errors import CommandRefused, MalformedInput, NotAuthenticated, Unreachable
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.moved_values import MovedValues
 from iotdb_cluster.types.status.report import DatabaseReport, MoveReport, Report, Sample
-from tests.client.reports import NODES, at, blind, group, healthy, report
+from tests.client.reports import NODES, at, blind, group, healthy, merge_reports, report
 
 LONG_NAMES = tuple(dataclasses.replace(node, identifier=NodeId(2_000_000_000 + node.identifier)) for node in NODES)
 

@@ -1,12 +1,23 @@
 """Reports of a healthy cluster of three nodes, for tests to change."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 
+from iotdb_cluster.client.admin.status import ClusterStatus, status_of
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.status.report import GroupReport, Report
 
 NODES = tuple(Node("127.0.0.1", 9000 + n, NodeId(n), 40_000 + n) for n in (1, 2, 3))
 HEADERS = (None, 1, 2, 3)
+
+
+def merge_reports(reports: Sequence[Report]) -> ClusterStatus:
+    """Combine reports into the status of a cluster.
+
+    The first report with a cluster ID decides which cluster is described. Members without a report count as silent.
+    """
+    return status_of(HealthSurvey(reports))
 
 
 def group(header, leader, me, **changes):

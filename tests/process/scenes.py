@@ -5,9 +5,9 @@ import sys
 
 from iotdb_cluster.cli.local import background_node
 from iotdb_cluster.errors import Corruption
-from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from tests.process import scene_node
 from tests.process.conftest import PROJECT, wait_for
+from tests.storage.timeseries.manifests import load_manifest
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
 
 TIMEOUT_S = 90

@@ -14,13 +14,13 @@ from iotdb_cluster.apps.backup.checking import CheckPlan
 from iotdb_cluster.apps.backup.sources import RunningCluster
 from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
 from iotdb_cluster.storage.timeseries.jobs.move_staging import MoveStaging
-from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.spans import MarkedSpan, SpanKind
 from tests.apps.backup.conftest import Server
 from tests.nodes.rig import one_node
 from tests.sim.cluster.backup_calls import BackupCalls
 from tests.sim.conftest import each_hash_once, no_garbage_collection
+from tests.storage.timeseries.manifests import load_manifest
 from tests.upgrade.content import content_at
 from tests.upgrade.make_fixtures import FIXTURES, FURTHER_FIXTURES, SCENARIOS
 from tests.upgrade.opened import Opened

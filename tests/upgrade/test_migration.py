@@ -15,7 +15,6 @@ from iotdb_cluster.storage.logstore.identity import IdentityStore
 from iotdb_cluster.storage.timeseries.jobs.check import damage_in, set_aside
 from iotdb_cluster.storage.timeseries.jobs.found_files import describe_file
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
-from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.formats import MINIMUM_FORMAT
@@ -23,6 +22,7 @@ from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, HardState
 from iotdb_cluster.types.plans import CreateTimeseriesPlan, DeletePlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import Compression, DataType, Encoding
 from tests.sim.disk import SimDisk, SimulatedCrash
+from tests.storage.timeseries.manifests import load_manifest
 from tests.upgrade.opened import Opened
 from tests.upgrade.stores import FIXTURE, directory_of, opened, stored
 

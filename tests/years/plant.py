@@ -9,9 +9,9 @@ import psutil
 
 from iotdb_cluster.errors import Corruption
 from iotdb_cluster.storage.logstore.disk import RealDisk
-from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from tests.apps.pipe.rig import SOURCE, TARGET, Site
 from tests.process.conftest import wait_for
+from tests.storage.timeseries.manifests import load_manifest
 
 HOUR_MS = 3_600_000
 DAY_MS = 24 * HOUR_MS

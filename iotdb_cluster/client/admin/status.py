@@ -353,14 +353,6 @@ def _survey_through(address: Address, refusals: dict[Address, str]) -> HealthSur
     return replace(take_survey(_required_report(address), unasked, ask), refusals=refusals)
 
 
-def merge_reports(reports: Sequence[Report]) -> ClusterStatus:
-    """Combine reports into the status of a cluster.
-
-    The first report with a cluster ID decides which cluster is described. Members without a report count as silent.
-    """
-    return status_of(HealthSurvey(reports))
-
-
 def status_of(survey: HealthSurvey) -> ClusterStatus:
     newest, reports = survey.newest, list(survey.reports.values())
     return ClusterStatus(

@@ -2,7 +2,7 @@
 
 import struct
 
-from iotdb_cluster.protocol.payloads.reader import PayloadReader, read_all, text
+from iotdb_cluster.protocol.payloads.reader import PayloadReader, text
 from iotdb_cluster.types.identity import Node, NodeId
 
 _NUMBERS = struct.Struct(">iii")
@@ -12,10 +12,6 @@ LEAST_BYTES = 16
 def encode_node(node: Node) -> bytes:
     """Encode a node as `str ip | i32 metaPort | i32 nodeIdentifier | i32 dataPort`."""
     return text(node.ip) + _NUMBERS.pack(node.meta_port, node.identifier, node.data_port)
-
-
-def decode_node(data: bytes) -> Node:
-    return read_all(read_node, "node", data)
 
 
 def read_node(reader: PayloadReader) -> Node:

@@ -5,10 +5,9 @@ from io import StringIO
 from rich.console import Console
 
 from iotdb_cluster.cli.status_tables import show_notices
-from iotdb_cluster.client.admin.status import merge_reports
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.status.report import ComparisonReport, DifferenceReport, Report
-from tests.client.reports import healthy
+from tests.client.reports import healthy, merge_reports
 
 EQUAL = dict.fromkeys((1, 2, 3), ComparisonReport(age_s=30))
 DAY_NS = 86_400 * 10**9

@@ -7,7 +7,6 @@ import pytest
 from rich.console import Console
 
 from iotdb_cluster.cli.status_overview import show_overview
-from iotdb_cluster.client.admin.status import merge_reports
 from iotdb_cluster.health.advice import advice_for
 from iotdb_cluster.health.steps import Action
 from iotdb_cluster.health.survey import HealthSurvey
@@ -15,7 +14,7 @@ from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.status.report import MoveReport, Report, SnapshotReport
 from tests.client.admin.test_problems import STRANGER, THIRD, assert_only, over_time, problems
-from tests.client.reports import HEADERS, NODES, at, blind, group, healthy, report
+from tests.client.reports import HEADERS, NODES, at, blind, group, healthy, merge_reports, report
 
 LEARNING = {"members": (1, 2), "learners": (3,)}
 NO_NAME = ("the look-up of db2 has failed",)

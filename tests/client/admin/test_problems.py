@@ -6,7 +6,6 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.client.admin.status import merge_reports
 from iotdb_cluster.health.checks import CHECKS, find_problems
 from iotdb_cluster.health.problem import Severity
 from iotdb_cluster.health.progress import ProgressWatch
@@ -24,7 +23,7 @@ from iotdb_cluster.types.status.report import (
     Report,
     Sample,
 )
-from tests.client.reports import HEADERS, NODES, at, blind, group, healthy, report
+from tests.client.reports import HEADERS, NODES, at, blind, group, healthy, merge_reports, report
 from tests.project.pages import PROJECT
 
 MIB = 1 << 20

@@ -1,8 +1,7 @@
 """The times that no replica has are named only to those who may see their database."""
 
-from iotdb_cluster.client.admin.status import merge_reports
 from iotdb_cluster.types.status.report import UnavailableReport
-from tests.client.reports import healthy
+from tests.client.reports import healthy, merge_reports
 
 PATH = "data/1/root.plant/0000000005.parquet"
 LOST = UnavailableReport(1, "root.plant", 0, 1, PATH, is_invalid=False, awaited=())

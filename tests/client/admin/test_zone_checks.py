@@ -5,7 +5,6 @@ from itertools import combinations
 
 import pytest
 
-from iotdb_cluster.client.admin.status import merge_reports
 from iotdb_cluster.cluster.metagroup.membership.majorities import checked_change
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.health.survey import HealthSurvey
@@ -17,7 +16,7 @@ from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.status.report import DatabaseReport, Report
-from tests.client.reports import group, report
+from tests.client.reports import group, merge_reports, report
 
 
 def roster_with(count, replica_num):

@@ -4,6 +4,7 @@ from functools import partial
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.entries import HEADER
+from iotdb_cluster.protocol.payloads.nodes import read_node
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.payloads.scalars import read_scalar
 from iotdb_cluster.protocol.payloads.schemas import read_schema
@@ -11,6 +12,7 @@ from iotdb_cluster.protocol.payloads.snapshots import read_file_snapshot, read_r
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.identity import EntryId
 
+decode_node = partial(read_all, read_node, "node")
 decode_scalar = partial(read_all, read_scalar, "scalar")
 decode_schema = partial(read_all, read_schema, "schema")
 decode_remote_file = partial(read_all, read_remote_file, "remote file")

@@ -164,8 +164,8 @@ LogEntry = tuple[EntryId, EntryId, EntryKind, Any]
 """Identity of the entry before, identity, kind, and body as a value."""
 
 BODIES: dict[EntryKind, tuple[Callable[[bytes], Any], Callable[[Any], bytes]]] = {
-    EntryKind.ADD_NODE: (nodes.decode_node, nodes.encode_node),
-    EntryKind.REMOVE_NODE: (nodes.decode_node, nodes.encode_node),
+    EntryKind.ADD_NODE: (by_hand.decode_node, nodes.encode_node),
+    EntryKind.REMOVE_NODE: (by_hand.decode_node, nodes.encode_node),
     EntryKind.PHYSICAL_PLAN: (plans.decode_plan, plans.encode_plan),
     EntryKind.CLOSE_FILE: (entries.decode_close_file, entries.encode_close_file),
     EntryKind.EMPTY_CONTENT: (bytes, bytes),

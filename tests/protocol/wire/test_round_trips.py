@@ -13,11 +13,17 @@ from iotdb_cluster.protocol.wire.codec import Call, Codec
 from iotdb_cluster.protocol.wire.header import Protocol
 from iotdb_cluster.protocol.wire.idl import SERVICES
 from iotdb_cluster.protocol.wire.structs_v3 import INTERFACE
-from tests.protocol.payloads.by_hand import decode_file_snapshot, decode_remote_file, decode_scalar, decode_schema
+from tests.protocol.payloads.by_hand import (
+    decode_file_snapshot,
+    decode_node,
+    decode_remote_file,
+    decode_scalar,
+    decode_schema,
+)
 from tests.protocol.wire import strategies
 
 PAYLOADS: dict[str, tuple[st.SearchStrategy[Any], Callable[[Any], bytes], Callable[[bytes], Any]]] = {
-    "node": (strategies.nodes, nodes.encode_node, nodes.decode_node),
+    "node": (strategies.nodes, nodes.encode_node, decode_node),
     "plan": (strategies.plans, plans.encode_plan, plans.decode_plan),
     "close file": (strategies.close_files, entries.encode_close_file, entries.decode_close_file),
     "scalar": (strategies.scalars, scalars.encode_scalar, decode_scalar),

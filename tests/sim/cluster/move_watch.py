@@ -7,7 +7,6 @@ from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads.moves import GroupStep, install_in, read_step
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
-from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.topology.moves import (
     DROPPED_AFTER,
@@ -23,6 +22,7 @@ from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex, Slot
 from tests.storage.timeseries.content_hash import content_hash, series_hash
+from tests.storage.timeseries.manifests import load_manifest
 
 DECISION_BEFORE = {
     MoveStep.OPEN: Decision.FLIPPED,

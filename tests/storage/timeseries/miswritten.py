@@ -6,10 +6,10 @@ from dataclasses import replace
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from iotdb_cluster.storage.timeseries.parquet.format import Fill
 from iotdb_cluster.storage.timeseries.parquet.manifest import save_manifest
 from iotdb_cluster.storage.timeseries.parquet.writer import Checksums
+from tests.storage.timeseries.manifests import load_manifest
 
 
 def wrong_footer(data):

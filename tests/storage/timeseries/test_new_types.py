@@ -6,7 +6,6 @@ import pytest
 
 from iotdb_cluster.apps.backup.rescue.footers import with_series_of_files
 from iotdb_cluster.errors import JobFailed
-from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from iotdb_cluster.storage.timeseries.parquet.failed_jobs import FIRST_PAUSE_MS, FORGOTTEN_AFTER_MS
 from iotdb_cluster.storage.timeseries.parquet.manifest import save_manifest
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
@@ -14,6 +13,7 @@ from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.conftest import DIRECTORY, Bench
+from tests.storage.timeseries.manifests import load_manifest
 from tests.storage.timeseries.replicas import Source, copy
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
 from tests.storage.timeseries.timeseries_model import create, read_all, tablet

@@ -198,15 +198,6 @@ def load_root(disk: Disk, directory: str) -> Manifest | None:
     return None if found is None else found[0]
 
 
-def load_manifest(disk: Disk, directory: str) -> Manifest | None:
-    """Load the manifest of a group's directory with all files, or return None.
-
-    Raise `Corruption` or `ReleaseTooOld`.
-    """
-    stored = load_stored(disk, directory, StoreSettings())
-    return stored.plain() if isinstance(stored, Catalog) else stored
-
-
 def load_stored(disk: Disk, directory: str, settings: StoreSettings) -> Catalog | Manifest | None:
     """Load the catalog or the plain manifest of a group's directory, whichever was saved, or return None.
 
@@ -219,7 +210,7 @@ def load_stored(disk: Disk, directory: str, settings: StoreSettings) -> Catalog 
 
 
 def salvage_manifest(disk: Disk, directory: str) -> tuple[Manifest, list[LostPage]] | None:
-    """Load a manifest like `load_manifest`, but skip the damaged pages of the catalog, and return them as well.
+    """Load the manifest of a group's directory without the damaged pages of its catalog, and return these as well.
 
     The result lacks the data files that these pages list.
     """

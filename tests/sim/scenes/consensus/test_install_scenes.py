@@ -6,9 +6,9 @@ from iotdb_cluster.cluster.controllers.moves import planner
 from iotdb_cluster.cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.cluster.controllers.moves.move_files import Fetch, Pace
 from iotdb_cluster.protocol.payloads.moves import GroupStep, MoveStep
-from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from tests.sim.cluster.install_scene import MOVE_TIMEOUT_S, InstallScene
 from tests.sim.cluster.moving_scene import MINUTE_MS
+from tests.storage.timeseries.manifests import load_manifest
 
 pytestmark = pytest.mark.slow
 

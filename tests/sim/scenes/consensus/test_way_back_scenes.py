@@ -7,7 +7,6 @@ from rich.console import Console
 
 from iotdb_cluster import settings
 from iotdb_cluster.cli.status_tables import show_notices
-from iotdb_cluster.client.admin.status import merge_reports
 from iotdb_cluster.cluster.datagroup.copies import log_keeping, way_back
 from iotdb_cluster.cluster.datagroup.copies.archive_sending import ArchiveSender
 from iotdb_cluster.cluster.datagroup.copies.snapshots import SnapshotReceiver
@@ -16,6 +15,7 @@ from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.errors import Busy, DiskNearlyFull
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.spans import MarkedSpan
+from tests.client.reports import merge_reports
 from tests.sim.scenes.consensus.test_archive_scenes import DEVICE, IN_MEMORY, AbsenceScene, small_logs  # noqa: F401
 
 pytestmark = pytest.mark.slow

@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.client.admin.status import merge_reports
 from iotdb_cluster.cluster.controllers import loop
 from iotdb_cluster.cluster.metagroup.entries import FormatChange
 from iotdb_cluster.protocol.rpc.nodes import introduction_struct
 from iotdb_cluster.storage.timeseries.store_jobs import StoreJobs
 from iotdb_cluster.types.entries import PLAN_FORMATS, Entry
 from iotdb_cluster.types.formats import MINIMUM_FORMAT, NEWEST_FORMAT
+from tests.client.reports import merge_reports
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.scene import Scene
 

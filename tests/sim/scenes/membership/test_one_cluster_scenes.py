@@ -5,10 +5,10 @@ from random import Random
 
 import pytest
 
-from iotdb_cluster.client.admin.status import merge_reports
 from iotdb_cluster.protocol.rpc.handshake import Greeting
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.introduction import Introduction
+from tests.client.reports import merge_reports
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.node import SimNode
 from tests.sim.cluster.watch import Watch

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.client.admin.status import merge_reports
 from iotdb_cluster.cluster.controllers.startup.bootstrap import Bootstrapper
 from iotdb_cluster.types.status.report import Report
+from tests.client.reports import merge_reports
 from tests.sim.cluster.followers import Followers
 from tests.sim.cluster.moving_scene import MovingScene
 
