@@ -33,7 +33,7 @@ from iotdb_cluster.server.node.reports.kept_directories import KeptDirectories
 from iotdb_cluster.server.node.reports.move_progress import MoveProgress, MoveTargets
 from iotdb_cluster.server.node.reports.series_report import series_bytes
 from iotdb_cluster.storage.logstore.identity import IdentityStore
-from iotdb_cluster.storage.timeseries.parquet.read_caches import NodeCaches
+from iotdb_cluster.storage.timeseries.parquet.node_caches import NodeCaches
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.identity import Node

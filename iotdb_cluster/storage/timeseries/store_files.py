@@ -11,8 +11,8 @@ from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.opening import missing_files, with_latest_indexes
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
+from iotdb_cluster.storage.timeseries.parquet.node_caches import NodeCaches
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
-from iotdb_cluster.storage.timeseries.parquet.read_caches import NodeCaches
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.pins import Pin, Retired
 from iotdb_cluster.storage.timeseries.read.database import NO_FILES

@@ -9,8 +9,9 @@ import pytest
 from iotdb_cluster.cluster.controllers.startup.group_maker import store_settings
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.timeseries.parquet import opened_files, reader
+from iotdb_cluster.storage.timeseries.parquet.node_caches import NodeCaches
 from iotdb_cluster.storage.timeseries.parquet.opened_files import IDLE_MAX_COUNT, IdleFiles
-from iotdb_cluster.storage.timeseries.parquet.read_caches import NodeCaches, ReadCache
+from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.helpers.sizes import MIB

@@ -22,7 +22,7 @@ from iotdb_cluster.storage.logstore.archive import archive_directory
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.logstore.snapshots import META_SNAPSHOT_FILE, MetaSnapshotFile
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest
-from iotdb_cluster.storage.timeseries.parquet.read_caches import NodeCaches
+from iotdb_cluster.storage.timeseries.parquet.node_caches import NodeCaches
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.topology.moves import GroupSlots

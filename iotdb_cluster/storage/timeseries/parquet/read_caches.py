@@ -1,4 +1,4 @@
-"""The caches that all stores of a node share (docs/internals/storage.md, "Read caches")."""
+"""A cache that is limited by the size of its values, and drops the least recently used ones."""
 
 from collections import OrderedDict
 from collections.abc import Hashable
@@ -6,9 +6,6 @@ from copy import copy
 from dataclasses import dataclass, field
 from threading import Lock
 from typing import Any
-
-from iotdb_cluster.storage.timeseries.parquet.opened_files import IdleFiles
-from iotdb_cluster.storage.timeseries.settings import StoreSettings
 
 
 @dataclass(slots=True)
@@ -70,17 +67,3 @@ class ReadCache:
         entries = self._entries
         with entries.lock:
             entries.size_bytes -= entries.kept.pop((self._section, key), (None, 0))[1]
-
-
-class NodeCaches:
-    """The read caches of a node. All its stores share their memory, but each store has its own keys in them.
-
-    Indexes, columns and statistics have separate caches, so that a long scan displaces no index.
-    """
-
-    def __init__(self, settings: StoreSettings) -> None:
-        self.indexes = ReadCache(settings.index_cache_bytes)
-        self.columns = ReadCache(settings.column_cache_bytes)
-        self.statistics = ReadCache(settings.statistics_cache_bytes)
-        self.summaries = ReadCache(settings.summary_cache_bytes)
-        self.idle_files = IdleFiles(settings.opened_files_bytes)
