@@ -67,3 +67,10 @@ class ReadCache:
         entries = self._entries
         with entries.lock:
             entries.size_bytes -= entries.kept.pop((self._section, key), (None, 0))[1]
+
+    def clear(self) -> None:
+        """Drop the values of all sections."""
+        entries = self._entries
+        with entries.lock:
+            entries.kept.clear()
+            entries.size_bytes = 0
