@@ -288,13 +288,13 @@ async def while_advancing[T](
     return pending.result()
 
 
-def backoff_ms(attempt: int, first_ms: int, longest_ms: int) -> int:
-    """Return the pause after attempt 0, 1, 2 and so on, which doubles each time up to `longest_ms`.
+def doubling_pause[Time: (int, float)](attempt: int, first: Time, longest: Time) -> Time:
+    """Return the pause after attempt 0, 1, 2 and so on, which doubles each time up to `longest`, in any unit.
 
-    It is never shorter than `first_ms`. Without the pause, the waiting callers would flood the cluster with retries
+    It is never shorter than `first`. Without the pause, the waiting callers would flood the cluster with retries
     during a failover.
     """
-    return min(first_ms << min(attempt, 16), max(first_ms, longest_ms))
+    return min(first * (1 << min(attempt, 16)), max(first, longest))
 
 
 def drive[T](coroutine: Coroutine[Any, None, T], clock: Clock) -> T:

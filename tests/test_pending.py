@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from iotdb_cluster.clock import Deadline, MonotonicClock
 from iotdb_cluster.errors import NoLeader, OutcomeUnknown
-from iotdb_cluster.pending import BlockingCall, Pending, backoff_ms, drive, gather, pause
+from iotdb_cluster.pending import BlockingCall, Pending, doubling_pause, drive, gather, pause
 
 CLOCK = MonotonicClock()
 
@@ -185,6 +185,6 @@ def test_gather_raises_the_first_failure_in_order() -> None:
 
 
 def test_a_pause_grows_up_to_its_bound() -> None:
-    assert [20, 40, 80, 125, 125] == [backoff_ms(attempt, 20, 125) for attempt in range(5)]
-    assert 20 == backoff_ms(0, 20, 5)
-    assert 125 == backoff_ms(10**9, 20, 125)
+    assert [20, 40, 80, 125, 125] == [doubling_pause(attempt, 20, 125) for attempt in range(5)]
+    assert 20 == doubling_pause(0, 20, 5)
+    assert 125 == doubling_pause(10**9, 20, 125)

@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from iotdb_cluster.pending import backoff_ms
+from iotdb_cluster.pending import doubling_pause
 from tests.sim.cluster.scheduler import Scheduler
 from tests.write_cost import pins
 from tests.write_cost.bytecodes import bytecodes_in
@@ -42,7 +42,7 @@ def test_a_pin_stays_near_the_count_of_the_release(case):
 
 @pytest.mark.slow
 def test_the_work_of_a_node_counts_and_a_check_of_the_simulator_does_not(right_python):
-    scheduler, work = Scheduler(), partial(backoff_ms, 1, 10, 100)
+    scheduler, work = Scheduler(), partial(doubling_pause, 1, 10, 100)
     scheduler.after(0, work)
     scheduler.after(0, work)
     once = bytecodes_in(lambda: scheduler.run_until(0, is_over=lambda: scheduler.actions == 1))

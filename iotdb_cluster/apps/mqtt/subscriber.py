@@ -18,6 +18,7 @@ from iotdb_cluster.apps.mqtt.remarks import About
 from iotdb_cluster.apps.mqtt.sinks import Sink, Stored
 from iotdb_cluster.client.jobs import JobReporter
 from iotdb_cluster.errors import CommandRefused, RequestError
+from iotdb_cluster.pending import doubling_pause
 
 log = structlog.get_logger()
 
@@ -102,7 +103,7 @@ class Subscriber:
     def _store(self, messages: Sequence[Message]) -> Stored | None:
         """Store the messages, retrying until that succeeds. Return None if the subscriber is stopped first."""
         decoded: Decoded | None = None
-        pause_s, last_code = FIRST_RETRY_S, None
+        attempt, last_code = 0, None
         while not self._is_stopped():
             try:
                 self._decoder = self._decoder or Decoder(
@@ -116,8 +117,8 @@ class Subscriber:
                 if error.code != last_code:
                     last_code = error.code
                     log.warning("mqtt_waits_for_cluster", reason=str(error))
-                self._pause(pause_s)
-                pause_s = min(2 * pause_s, LONGEST_RETRY_S)
+                self._pause(doubling_pause(attempt, FIRST_RETRY_S, LONGEST_RETRY_S))
+                attempt += 1
             else:
                 self._cluster_failure = ""
                 if last_code is not None:

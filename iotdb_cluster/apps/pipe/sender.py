@@ -31,6 +31,7 @@ from iotdb_cluster.cluster.metagroup.pipes.loss_texts import loss_text
 from iotdb_cluster.cluster.metagroup.pipes.pipe import IncomingPipe, Pipe, PipeOptions, PipeView
 from iotdb_cluster.cluster.metagroup.pipes.steps import NO_RECORD, PipeAccepted, Resync
 from iotdb_cluster.errors import ChangeRunning, RequestError, TlsFailed, TypeChanged
+from iotdb_cluster.pending import doubling_pause
 from iotdb_cluster.types.dates.datetimes import time_text
 from iotdb_cluster.types.helpers.sizes import KIB
 from iotdb_cluster.types.path_pairs import PathPair
@@ -125,12 +126,12 @@ class PipeSender:
 
         Raises `PipeRefused`. With `once`, it also raises errors that are not transient.
         """
-        pause_s = FIRST_PAUSE_S
+        attempt = 0
         while True:
             try:
                 self._connect()
                 while self._round():
-                    pause_s = FIRST_PAUSE_S
+                    attempt = 0
                 return
             except TypeChanged as change:
                 log.info("pipe_begins_again", name=self._options.name, reason=change.message)
@@ -139,8 +140,8 @@ class PipeSender:
                 if isinstance(error, PipeRefused) or (self.once and is_lasting):
                     raise
                 self._after_failure(error)
-            self._timer.sleep(pause_s)
-            pause_s = min(LONGEST_PAUSE_S, 2 * pause_s)
+            self._timer.sleep(doubling_pause(attempt, FIRST_PAUSE_S, LONGEST_PAUSE_S))
+            attempt += 1
 
     def end(self, reason: str | None) -> bool:
         """Try to release the lease, and to tell both sides why the sender ends.

@@ -16,6 +16,7 @@ from iotdb_cluster.errors import (
     StatusCode,
     Unreachable,
 )
+from iotdb_cluster.pending import doubling_pause
 from iotdb_cluster.protocol.wire.codec import ApplicationError
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.membership import NO_QUORUM
@@ -272,7 +273,7 @@ class Failover[C: Connection]:
         rounds, asked = divmod(failures, len(self._addresses))
         if asked:
             return 0.0
-        longest_s = min(LONGEST_PAUSE_S, FIRST_PAUSE_S * 2 ** (rounds - 1))
+        longest_s = doubling_pause(rounds - 1, FIRST_PAUSE_S, LONGEST_PAUSE_S)
         return self._jitter.uniform(longest_s / 2, longest_s)
 
 

@@ -46,3 +46,8 @@ def test_a_call_that_was_sent_at_the_last_moment_may_have_had_an_effect_and_name
 def test_a_query_that_had_most_of_the_time_is_not_blamed_on_an_earlier_error():
     error = error_after(NoLeader, OutcomeUnknown, stalls_below_ms=10_000, repeatable=True, patient=True)
     assert (OutcomeUnknown, False) == (type(error), "the cause" in error.message)
+
+
+def test_a_call_can_be_repeated_for_an_hour():
+    error = error_after(NoLeader, NoLeader, stalls_below_ms=0, repeatable=True, timeout_ms=3_600_000)
+    assert "the cause" == error.reason

@@ -14,7 +14,7 @@ from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.pending import backoff_ms
+from iotdb_cluster.pending import doubling_pause
 from iotdb_cluster.types.history import CommittedHistory, history_of_snapshot
 from iotdb_cluster.types.identity import EntryId, GroupId, Node
 
@@ -69,5 +69,5 @@ class IncompleteReplicas:
             await member.receive_snapshot(snapshot)
         except RequestError as error:
             log.info("replica_not_complete_yet", group=group, source=str(leader), reason=str(error))
-            attempts.retry_at_ms = clock.now_ms() + backoff_ms(attempts.count, ASK_AGAIN_MS, ASK_AGAIN_MAX_MS)
+            attempts.retry_at_ms = clock.now_ms() + doubling_pause(attempts.count, ASK_AGAIN_MS, ASK_AGAIN_MAX_MS)
             attempts.count += 1

@@ -37,7 +37,7 @@ from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import Corruption, RequestError
-from iotdb_cluster.pending import Pending, backoff_ms, pause
+from iotdb_cluster.pending import Pending, doubling_pause, pause
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.timeseries.ordering.rebuild import TwinDiffers
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
@@ -185,7 +185,7 @@ class RepairController:
             if self._damaged.is_over(group):
                 self._damaged.forget(group)
             else:
-                damaged.retry_at_ms = clock.now_ms() + backoff_ms(damaged.attempts, REPAIR_AGAIN_MS, REPAIR_MAX_MS)
+                damaged.retry_at_ms = clock.now_ms() + doubling_pause(damaged.attempts, REPAIR_AGAIN_MS, REPAIR_MAX_MS)
                 damaged.attempts += 1
 
     async def _ask_each_member(self, group: GroupId, damaged: DamagedGroup, end: Pending[None]) -> None:

@@ -30,7 +30,7 @@ from iotdb_cluster.errors import (
     RequestError,
     UnknownGroup,
 )
-from iotdb_cluster.pending import Pending, backoff_ms
+from iotdb_cluster.pending import Pending, doubling_pause
 from iotdb_cluster.protocol.payloads.periods import PAGED_OFFER, DisputedRange
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.protocol.payloads.snapshots import decode_data_snapshot, encode_data_snapshot
@@ -239,7 +239,7 @@ class SnapshotSender:
         if last is None or last.reason != reason:
             log.info("snapshot_not_taken", group=group, peer=str(to), reason=reason)
         longest_ms = REFUSED_PAUSE_MAX_TIMEOUTS * self._context.settings.election_timeout_max_ms
-        retry_at_ms = self._context.clock.now_ms() + backoff_ms(count, REFUSED_PAUSE_MS, longest_ms)
+        retry_at_ms = self._context.clock.now_ms() + doubling_pause(count, REFUSED_PAUSE_MS, longest_ms)
         is_passing = isinstance(error, RequestError) and error.code in (Busy.code, OutcomeUnknown.code)
         self._refusals[group, to] = Refusal(reason, count + 1, retry_at_ms, is_passing)
 

@@ -11,6 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from iotdb_cluster.pending import doubling_pause
 from iotdb_cluster.server.node.children.child_log import collected_stream, copy_log
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.temporary_files import temporary_root
@@ -137,13 +138,13 @@ class Supervisor(ABC):
         return False
 
     def _keep_running(self, key: str) -> None:
-        pause_s = FIRST_PAUSE_S
+        attempt = 0
         while (launch := self._next_launch()) is not None:
             if self._run(launch, key):
-                pause_s = FIRST_PAUSE_S
-            if self._end.wait(pause_s):
+                attempt = 0
+            if self._end.wait(doubling_pause(attempt, FIRST_PAUSE_S, LONGEST_PAUSE_S)):
                 return
-            pause_s = min(LONGEST_PAUSE_S, 2 * pause_s)
+            attempt += 1
 
     def _run(self, launch: Launch, key: str) -> bool:
         """Run the process until it exits. True if it has served."""

@@ -5,6 +5,7 @@ import threading
 from collections.abc import Callable
 
 from iotdb_cluster.errors import Unreachable
+from iotdb_cluster.pending import doubling_pause
 
 FIRST_PAUSE_MS = 20
 LONGEST_PAUSE_MS = 500
@@ -25,12 +26,12 @@ class Backoff:
         self._now_ms = now_ms
         self._draw = draw
         self._guard = threading.Lock()
-        self._pause_ms = 0
+        self._failures = 0
         self._next_at_ms = 0
         self._why = ""
 
     def check(self) -> None:
-        if self._pause_ms and self._now_ms() < self._next_at_ms:
+        if self._failures and self._now_ms() < self._next_at_ms:
             raise Unreachable(self._why)
 
     def failed(self, why: str) -> bool:
@@ -39,15 +40,16 @@ class Backoff:
         The first of a series of failures always counts as different. Times in the reasons are ignored.
         """
         with self._guard:
-            news = self._pause_ms == 0 or _TIME.sub("", why) != _TIME.sub("", self._why)
+            news = self._failures == 0 or _TIME.sub("", why) != _TIME.sub("", self._why)
             self._why = why
-            self._pause_ms = min(LONGEST_PAUSE_MS, max(FIRST_PAUSE_MS, 2 * self._pause_ms))
-            self._next_at_ms = self._now_ms() + self._draw(self._pause_ms // 2, self._pause_ms)
+            pause_ms = doubling_pause(self._failures, FIRST_PAUSE_MS, LONGEST_PAUSE_MS)
+            self._failures += 1
+            self._next_at_ms = self._now_ms() + self._draw(pause_ms // 2, pause_ms)
             return news
 
     def succeeded(self) -> bool:
         """Note a successful attempt; True if the one before had failed."""
         with self._guard:
-            had_failed = self._pause_ms > 0
-            self._pause_ms = 0
+            had_failed = self._failures > 0
+            self._failures = 0
             return had_failed
