@@ -11,7 +11,7 @@ from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import Overloaded, SlotMoving
 from iotdb_cluster.server.query.caches import QueryCaches
-from iotdb_cluster.server.query.context import BATCH_DIVISOR, QueryContext
+from iotdb_cluster.server.query.context import BATCH_DIVISOR, CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.refusal_log import RefusalLog
 from iotdb_cluster.server.query.remote.calls import FragmentCalls, ReadRequest
 from iotdb_cluster.server.query.remote.examiner import ClusterExaminer
@@ -63,6 +63,10 @@ class NodeParts:
     def now(self) -> int:
         """Return the wall-clock time as a timestamp in the cluster's precision."""
         return self.precision.from_ns(self.context.clock.wall_ns())
+
+    def strong_reads(self) -> QueryContext:
+        """Return a context for the node's own reads, which see everything that was acknowledged before them."""
+        return QueryContext(0, self.context.clock, self.context.settings, CONSISTENCY_STRONG, precision=self.precision)
 
     async def ask_remote_member[Request: ReadRequest, T](
         self, call: Callable[[Node, Request], Awaitable[T]], request: Request, context: QueryContext

@@ -9,7 +9,7 @@ from iotdb_cluster.cluster.metagroup.relations import PieceStored, RelationChang
 from iotdb_cluster.cluster.metagroup.state import RELATION_COPIES, MetaState
 from iotdb_cluster.errors import DiskNearlyFull, RequestError, TooManySeries
 from iotdb_cluster.protocol.payloads.relations import DropRequest, FindRequest, FoundRelations, StoreRequest
-from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
+from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.scan.listings import ListingReader
 from iotdb_cluster.server.query.scan.routes import RouteFinder
@@ -47,7 +47,9 @@ class RelationRequests:
 
     async def find(self, request: FindRequest) -> FoundRelations:
         """Return the relations of a database that the user may read, or one table with its rows."""
-        state = await self._finder(self._session.consistency).sync_meta()
+        context = self._node.context
+        reads = QueryContext(0, context.clock, context.settings, self._session.consistency)
+        state = await RouteFinder(self._node, reads).sync_meta()
         relations = state.visible_relations(request.database)
         if request.table:
             self._permissions.require(READ_TIMESERIES, [relation_path(request.database, request.table)])
@@ -155,13 +157,9 @@ class RelationRequests:
 
     async def _has_series_below(self, path: str) -> bool:
         listing = Listing(f"{path}.{WILDCARD}", matches_below=True, kind=Kind.SERIES, limit=1)
-        return await ListingReader(self._finder(CONSISTENCY_STRONG)).listed(
+        return await ListingReader(RouteFinder(self._node, self._node.strong_reads())).listed(
             listing, lambda rows: next(rows, None) is not None
         )
-
-    def _finder(self, consistency: str | None) -> RouteFinder:
-        context = self._node.context
-        return RouteFinder(self._node, QueryContext(0, context.clock, context.settings, consistency))
 
     async def _begin_change(self) -> Deadline:
         deadline = self._node.context.write_deadline()

@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
-from datetime import UTC
 from functools import partial
 from itertools import chain
 from typing import cast
@@ -18,7 +17,6 @@ from iotdb_cluster.pending import gather
 from iotdb_cluster.protocol.payloads.incarnations import of_incarnations
 from iotdb_cluster.protocol.payloads.moves import in_slots
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
-from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock
@@ -37,7 +35,7 @@ async def create_copies(
 
     A series is created without its alias if another series has that name. Return the paths of such series.
     """
-    query = QueryContext(0, node.context.clock, node.context.settings, CONSISTENCY_STRONG, UTC, node.precision)
+    query = node.strong_reads()
     plans, without_alias = await _without_taken_aliases(plans, CatalogReader(node, query))
     send = partial(send_by_region, node, database, list(map(encode_plan, plans)), deadline, allows_twins=False)
     await node.group_client.retry_while_moving(send, deadline)

@@ -6,7 +6,6 @@ from contextlib import suppress
 from iotdb_cluster.errors import MalformedInput, MetadataRefused, PathIllegal, PathNotFound, TooManySeries
 from iotdb_cluster.pending import gather
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.permissions import INSERT_TIMESERIES, Permissions
@@ -31,7 +30,7 @@ async def claim_units(
     paths = [path for path in claims if _is_series_path(path) and permissions.has(INSERT_TIMESERIES, path)]
 
     async def read_series() -> dict[str, TimeseriesSchema]:
-        context = QueryContext(0, node.context.clock, node.context.settings, CONSISTENCY_STRONG)
+        context = node.strong_reads()
         catalog = await CatalogReader(node, context).named(paths) if paths else {}
         return {path: known.schema for path, found in catalog.items() for known in found}
 

@@ -17,7 +17,6 @@ from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.columns.widening import are_rounded
 from iotdb_cluster.errors import ChangeRunning, NoLeader, RequestError
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.query.scan.devices import DeviceCursor
@@ -122,7 +121,7 @@ class Widening:
         be read.
         """
         node = self._node
-        context = QueryContext(0, node.context.clock, node.context.settings, CONSISTENCY_STRONG)
+        context = node.strong_reads()
         finder = CatalogReader(node, context).finder
         rounded: dict[str, RoundedPoint] = {}
         for devices, names in _scanned_together([change.path for change in self._watched]):

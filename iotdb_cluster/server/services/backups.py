@@ -42,7 +42,6 @@ from iotdb_cluster.protocol.payloads.plans import target_of
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.protocol.wire import structs
-from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.requests.audit import audited
 from iotdb_cluster.server.requests.lost_files import record_lost_files, report_changes
 from iotdb_cluster.server.requests.permissions import Permissions
@@ -218,7 +217,7 @@ class BackupService:
         recorded before a range is added, or they would be taken to cover the new range.
         """
         database = step.change.database
-        context = QueryContext(0, self._context.clock, self._context.settings, CONSISTENCY_STRONG)
+        context = self._node.strong_reads()
         if step.change.refilled:
             await record_lost_files(self._node, context, [database])
         if step.change.added and database in self._node.cluster.ready_state().databases:

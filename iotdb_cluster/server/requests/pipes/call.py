@@ -1,6 +1,5 @@
 """The context and the checks that all calls from the sender (the replication process) of a pipe share."""
 
-from datetime import UTC
 from hashlib import blake2b
 
 from iotdb_cluster.cluster.metagroup.member import plan_of
@@ -8,7 +7,6 @@ from iotdb_cluster.cluster.metagroup.pipes.pipe import PipeView
 from iotdb_cluster.cluster.metagroup.pipes.steps import PipeStep, feature_of_step, pipe_payload
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import ChangeRunning, ValueRefused
-from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.permissions import READ_TIMESERIES, Permissions
@@ -31,7 +29,7 @@ class PipeCall:
         self.session = session
         self.permissions = Permissions(node, session)
         self.deadline = node.context.write_deadline()
-        context = QueryContext(0, node.context.clock, node.context.settings, CONSISTENCY_STRONG, UTC, node.precision)
+        context = node.strong_reads()
         context.is_abandoned = session.is_abandoned
         self.catalog = CatalogReader(node, context)
 

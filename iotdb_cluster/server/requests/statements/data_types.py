@@ -3,7 +3,6 @@
 from collections.abc import Mapping, Sequence
 
 from iotdb_cluster.errors import ChangeRunning, MetadataRefused, PathNotFound, RequestError
-from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.dependant_names import USE_CQ
 from iotdb_cluster.server.requests.permissions import CREATE_TIMESERIES, READ_TIMESERIES, Permissions
@@ -50,8 +49,7 @@ class DataTypeChange:
         raise self._refusal("somebody else changes these series at the same time: run the statement again", changes)
 
     async def _changes(self) -> list[TypeChange]:
-        context = self._node.context
-        catalog = CatalogReader(self._node, QueryContext(0, context.clock, context.settings, CONSISTENCY_STRONG))
+        catalog = CatalogReader(self._node, self._node.strong_reads())
         pattern = self._statement.pattern
         # A widening cannot be undone. So a path never means the series below it, not even in the 2020 dialect.
         matches = [known.schema for known in (await catalog.named([pattern]))[pattern]]

@@ -16,7 +16,6 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.pending import gather
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.statements.dependants import effect_of_lost_alias
 from iotdb_cluster.server.requests.statements.tags import altered, check_path_tags
@@ -115,7 +114,6 @@ class SeriesStatements:
 
         If somebody else has changed its labels since they were read, the statement is applied to the new ones.
         """
-        context = self._node.context
         try:
             for _ in range(_ATTEMPTS - 1):
                 try:
@@ -125,7 +123,7 @@ class SeriesStatements:
                     if error.code != MetadataRefused.code:
                         raise
                 # A reader catches up with the data groups only once, so each attempt needs a new one.
-                reader = CatalogReader(self._node, QueryContext(0, context.clock, context.settings, CONSISTENCY_STRONG))
+                reader = CatalogReader(self._node, self._node.strong_reads())
                 for known in (await reader.named([plan.path]))[plan.path]:
                     plan = replace(plan, before=known.schema.props, after=self._altered(known.schema, statement))
             await self._send(plan)

@@ -8,7 +8,6 @@ So keys are never dropped with their last series, but only when a user asks for 
 from collections.abc import Iterable, Sequence
 
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys, TagKeys
-from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listed, Listing
@@ -94,8 +93,7 @@ async def _used_stems(update: UpdateContext, parent: str) -> set[str]:
     def stems(rows: Iterable[Listed]) -> set[str]:
         return {_stem_of(row.path) for row in rows}
 
-    context = update.node.context
-    reader = CatalogReader(update.node, QueryContext(0, context.clock, context.settings, CONSISTENCY_STRONG))
+    reader = CatalogReader(update.node, update.node.strong_reads())
     return await reader.listings.listed(Listing(series_path(parent, WILDCARD), False, Kind.INTERNAL), stems)
 
 
