@@ -112,10 +112,7 @@ class LocalNode:
         """
         from iotdb_cluster.server.node.children import gateway
 
-        has_gateway = report.has_gateway
-        if has_gateway is None:  # Benchmarks also run earlier releases.
-            has_gateway = "gateway_serves" in self._gateway_output()
-        if not self.http_port or has_gateway:
+        if not self.http_port or report.has_gateway:
             return ""
         if refusal := self.gateway_refusal():
             raise StartRefused(f"the gateway of {self.name}: {refusal}")

@@ -624,7 +624,7 @@ class Report:
     """The moves that gateways and MQTT subscribers have reported to this node since its start."""
     far_move_age_s: int | None = None
     """The time since the last of these reports that `is_problem`."""
-    has_gateway: bool | None = None
+    has_gateway: bool = False
     """True while the HTTP gateway beside the node serves."""
     gateway_url: str = ""
     """The URL at which a browser reaches that gateway. It is empty without one, and from nodes of 0.13.0."""
