@@ -23,7 +23,9 @@ from iotdb_cluster.types.messages.wording import counted
 
 if TYPE_CHECKING:
     from iotdb_cluster.apps.import_export.importer.comparing.verification import Verdict
+    from iotdb_cluster.apps.import_export.importer.importer import ImportJob
     from iotdb_cluster.apps.import_export.importer.loader import ImportResult
+    from iotdb_cluster.cli.progress_bar import ProgressBar
     from iotdb_cluster.client.internal_session import InternalSession
 
 Texts = list[str] | None
@@ -244,13 +246,13 @@ def _import(
     compares: bool,
     overwrite: bool,
 ) -> None:
-    from iotdb_cluster.apps.import_export.importer.comparing.forecast import check_effects, check_stored_points
+    from iotdb_cluster.apps.import_export.importer.comparing.forecast import check_stored_points
     from iotdb_cluster.apps.import_export.importer.comparing.verification import verify
     from iotdb_cluster.apps.import_export.importer.importer import open_import
     from iotdb_cluster.apps.import_export.importer.loader import StateFile, load, state_path
     from iotdb_cluster.apps.import_export.importer.sources.containers import STANDARD_INPUT
     from iotdb_cluster.apps.import_export.importer.sources.table import UnreadableRow
-    from iotdb_cluster.cli.import_report import describe, show_progress
+    from iotdb_cluster.cli.import_report import show_progress
     from iotdb_cluster.cli.progress_bar import ProgressBar
 
     if compares and (dry_run or resume):
@@ -281,19 +283,11 @@ def _import(
                 unpacked_max_bytes=unpacked_max_bytes,
             )
         )
-        if dry_run and job.refusal is None and session is not None and unit_session is not None:
-            try:
-                check_effects(job, login.user, session, unit_session, on_progress, may_overwrite=overwrite)
-            except ValueRefused:
-                bar.say("\n".join(describe(job.layouts)))
-                raise
-        lines = "\n".join(describe(job.layouts))
-        if dry_run and job.refusal is None:
-            bar.stop()
-            print(lines)
+        if dry_run:
+            _preview(job, login.user, session, unit_session, bar, may_overwrite=overwrite)
             return
-        if lines and (dry_run or not isinstance(job.refusal, UnreadableRow)):
-            bar.say(lines)
+        if not isinstance(job.refusal, UnreadableRow):
+            _show_layouts(job, bar)
         if job.refusal is not None:
             raise job.refusal
         assert session is not None
@@ -308,6 +302,40 @@ def _import(
         done = load(job, session, on_progress=on_progress, bad_rows=bad_rows, state_file=state_file)
         bar.say(done.account)
     _report(done, bad_rows)
+
+
+def _preview(
+    job: ImportJob,
+    user: str,
+    session: InternalSession | None,
+    unit_session: InternalSession | None,
+    bar: ProgressBar,
+    *,
+    may_overwrite: bool,
+) -> None:
+    """Print what an import would do, or raise the error that it would raise. It works without a cluster, too."""
+    from iotdb_cluster.apps.import_export.importer.comparing.forecast import check_effects
+    from iotdb_cluster.cli.import_report import describe, show_progress
+
+    if job.refusal is not None:
+        _show_layouts(job, bar)
+        raise job.refusal
+    if session is not None and unit_session is not None:
+        on_progress = partial(show_progress, bar, "comparing")
+        try:
+            check_effects(job, user, session, unit_session, on_progress, may_overwrite=may_overwrite)
+        except ValueRefused:
+            _show_layouts(job, bar)
+            raise
+    bar.stop()
+    print("\n".join(describe(job.layouts)))
+
+
+def _show_layouts(job: ImportJob, bar: ProgressBar) -> None:
+    from iotdb_cluster.cli.import_report import describe
+
+    if lines := "\n".join(describe(job.layouts)):
+        bar.say(lines)
 
 
 def _matching_files(pattern: Path) -> list[Path]:
