@@ -1,8 +1,9 @@
-"""Health checks for series that fill a node's memory, and for series that hide an alias."""
+"""Health checks for series that fill a node's memory, hide an alias, get values too fast, or are being renamed."""
 
 from collections.abc import Iterator
 from dataclasses import astuple
 from math import ceil
+from shlex import join
 
 from iotdb_cluster.health.problem import Finding, about_cluster, about_node, duration_text
 from iotdb_cluster.health.survey import HealthSurvey
@@ -109,3 +110,15 @@ def too_fast(survey: HealthSurvey) -> Iterator[Finding]:
                 f"series gets more values than this cluster's unit keeps apart. {advice}. This warning ends an hour "
                 "after the last such value.",
             )
+
+
+def rename_unfinished(survey: HealthSurvey) -> Iterator[Finding]:
+    for rename in survey.newest.renames:
+        if not rename.old:
+            yield Finding(f"rename {rename.id}", "A rename is unfinished. The main account can see its paths.")
+            continue
+        yield Finding(
+            f"rename {rename.id}",
+            f"The rename of {rename.old} to {rename.new} is unfinished, so a DELETE must name both paths. Unless it is "
+            f"still running, repeat it: {join(['iotdb-cluster', 'rename', rename.old, rename.new])}",
+        )

@@ -8,24 +8,31 @@ from typing import Protocol
 
 import numpy as np
 
-from iotdb_cluster.apps.line_protocol.latest_lines import rests_of
+from iotdb_cluster.apps.line_protocol.latest_lines import MEMORY_MAX_BYTES, moves_of, reason_of_refusal, rests_of
 from iotdb_cluster.apps.line_protocol.parser import PRECISIONS, Batch, head_of, parse
-from iotdb_cluster.apps.mqtt.collisions import CollisionResolver
+from iotdb_cluster.apps.line_protocol.values import add_reason
 from iotdb_cluster.apps.mqtt.mapping import Mapping
 from iotdb_cluster.apps.mqtt.message import Message
 from iotdb_cluster.apps.mqtt.records import Devices, Record, RecordReader
 from iotdb_cluster.apps.mqtt.remarks import About, Remarks
 from iotdb_cluster.apps.mqtt.times import ArrivalTimes, OwnClockCheck, StatedTimes, TimeCheck
 from iotdb_cluster.apps.mqtt.values import Point, RowCollector, Series, Spellings, parse_string, points_of
-from iotdb_cluster.collisions.resolving import Rule
+from iotdb_cluster.client.tables.mixed_writes import MixedWrite, resolved_rows
+from iotdb_cluster.collisions.latest_values import LatestValues
+from iotdb_cluster.collisions.resolving import Rule, resolve_with
 from iotdb_cluster.collisions.stored_points import StoredPoints
 from iotdb_cluster.columns.frames import Mask
 from iotdb_cluster.columns.values import Times
-from iotdb_cluster.types.paths import node_of
+from iotdb_cluster.types.paths import name_of, node_of
 from iotdb_cluster.types.precision import Precision
 
 _NO_TIME_NS = -(2**62)
 """The placeholder timestamp that the parser of line protocol gives to lines without one."""
+
+_SAME_TIME = (
+    "its values have the time of other ones, so they move to free timestamps. If a key tells different sensors apart, "
+    "pass --device-key or --measurement-key"
+)
 
 
 @dataclass(slots=True)
@@ -77,7 +84,7 @@ class Decoder:
         self._line_arrivals = ArrivalTimes(precision)
         self._own_clock = OwnClockCheck()
         self._time_check = TimeCheck(precision, takes_any_time=mapping.takes_any_time)
-        self._collisions = CollisionResolver()
+        self._collisions = _CollisionResolver()
         self._devices = Devices(mapping)
 
     def decode(self, messages: Sequence[Message]) -> Decoded:
@@ -257,3 +264,30 @@ def _parsed_together(lines: list[tuple[int, bytes]]) -> list[list[tuple[int, byt
         if b'"' in data:
             groups.append([])
     return [group for group in groups if group]
+
+
+class _CollisionResolver:
+    """Compares the values of each batch with each other, and with the latest values of their series.
+
+    Rows that collide move to free timestamps. The subscriber retries a write until it succeeds, so a value can be
+    remembered before it is stored.
+    """
+
+    def __init__(self) -> None:
+        self._memory = LatestValues(MEMORY_MAX_BYTES)
+
+    def resolved(self, batch: Batch, rule: Rule, fill: Callable[[StoredPoints], object], remarks: Remarks) -> Batch:
+        """Return the batch with free timestamps, and without the values that find none. It must have `times_ns`."""
+        write = MixedWrite(batch.rows, rests_of(batch, rule.precision))
+        resolution = resolve_with(write, rule, self._memory, fill)
+        resolution.remember()
+        rows = resolved_rows(batch.rows, resolution)
+        self._memory.remember(write if rows is batch.rows else MixedWrite(rows, write.rests_ns))
+        for row, name, *_ in resolution.refused:
+            reason = reason_of_refusal(rule.precision, write.rests_ns.item(row))
+            add_reason(remarks.refused, batch.line_numbers[row], name_of(name), reason)
+        if resolution.moved_rows and not write.has_rests:
+            for row in np.flatnonzero(rows.times != write.times).tolist():
+                remarks.note(batch.line_numbers[row], About.SAME_TIME, rows.devices[row], _SAME_TIME)
+        remarks.moved += moves_of(resolution, rule.precision)
+        return replace(batch, rows=rows)

@@ -4,6 +4,7 @@ import gc
 import random
 import secrets
 import signal
+import sys
 import threading
 import time
 from collections.abc import Callable, Coroutine
@@ -35,7 +36,6 @@ from iotdb_cluster.server.node.children.sql_link import SqlProcessLink
 from iotdb_cluster.server.node.children.sql_port import SqlPortSupervisor
 from iotdb_cluster.server.node.cluster_node import ClusterNode
 from iotdb_cluster.server.node.configuration.config import password_cost
-from iotdb_cluster.server.node.host.interpreter import warn_without_lock
 from iotdb_cluster.server.node.host.systemd import notify, send_watchdog_messages
 from iotdb_cluster.server.node.members_file import keep_members_file
 from iotdb_cluster.server.node.peers.peer_connection import Connector
@@ -420,7 +420,7 @@ def run_node(
     None means that the program must start again. `more` are the arguments of `NodeProcess`.
     """
     keep_freed_memory()
-    warn_without_lock()
+    _warn_without_lock()
     allow_open_files()
     process = NodeProcess(settings, options, **more)
     watch_leftovers(forget_names, collects_garbage=False)
@@ -439,3 +439,13 @@ def run_node(
             "'iotdb-cluster status' on another machine shows whether the cluster waits for it"
         )
     return None if process.starts_again else status
+
+
+def _warn_without_lock() -> None:
+    """Log a warning if Python runs without the global interpreter lock, on which the caches and schemas rely."""
+    if not sys._is_gil_enabled():
+        log.warning(
+            "interpreter_lock_off",
+            reason="free-threaded Python is not supported, and may give wrong results",
+            remedy="set PYTHON_GIL=1, or use an ordinary build of Python",
+        )

@@ -12,10 +12,10 @@ from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.continuous import DropContinuousQuery
 from iotdb_cluster.sql.limits import MAX_CACHED_CHARACTERS, MAX_CACHED_STATEMENTS, MAX_STATEMENT_CHARACTERS
 from iotdb_cluster.sql.parse_error import ParseError
-from iotdb_cluster.sql.parser import accounts, continuous, data, deletes, jobs, pipes, schema, select, show, unsupported
+from iotdb_cluster.sql.parser import accounts, continuous, data, deletes, schema, select, show, unsupported
 from iotdb_cluster.sql.parser.reader import Reader, Source, raise_semantic_error
 from iotdb_cluster.sql.rules import CURRENT, PLAIN_2020, Rules
-from iotdb_cluster.sql.statements import Statement
+from iotdb_cluster.sql.statements import ClearPipeLosses, DropJob, DropPipe, Statement
 from iotdb_cluster.sql.tree import ExplainQuery
 from iotdb_cluster.sql.v2020 import STRING
 from iotdb_cluster.types.precision import Precision
@@ -170,6 +170,25 @@ def _table(parsers: dict[str, Callable[[Reader], Statement | None]]) -> _Table:
     return [(words.split(), rest) for words, rest in parsers.items()]
 
 
+def _drop_job(reader: Reader) -> DropJob:
+    """Parse the rest of `DROP JOB kind name [OF USER user]`."""
+    kind, name = reader.name().lower(), reader.text_or_name()
+    return DropJob(kind, name, accounts.user(reader) if reader.accept("OF", "USER") else None)
+
+
+def _drop_pipe(reader: Reader) -> DropPipe:
+    """Parse the rest of `DROP PIPE [IF EXISTS] name`."""
+    if_exists = reader.accept("IF", "EXISTS")
+    return DropPipe(reader.text_or_name(), if_exists)
+
+
+def _alter_pipe(reader: Reader) -> ClearPipeLosses:
+    """Parse the rest of `ALTER PIPE name CLEAR LOSSES`. There is no CREATE PIPE: its sender creates a pipe."""
+    name = reader.text_or_name()
+    reader.expect("CLEAR", "LOSSES")
+    return ClearPipeLosses(name)
+
+
 _OF_2020 = _table({
     "SELECT": select.query,
     "INSERT INTO": data.insert,
@@ -220,10 +239,10 @@ _ALL = _OF_2020 + _table({
     **dict.fromkeys(("CREATE CONTINUOUS QUERY", "CREATE CQ"), continuous.create),
     **dict.fromkeys(("ALTER CONTINUOUS QUERY", "ALTER CQ"), continuous.alter),
     **dict.fromkeys(("DROP CONTINUOUS QUERY", "DROP CQ"), lambda reader: DropContinuousQuery(reader.name())),
-    "DROP JOB": jobs.drop,
-    "DROP PIPE": pipes.drop,
+    "DROP JOB": _drop_job,
+    "DROP PIPE": _drop_pipe,
     "DROP UNUSED TAG KEYS": lambda reader: sql.DropUnusedTagKeys(reader.patterns()),
-    "ALTER PIPE": pipes.alter,
+    "ALTER PIPE": _alter_pipe,
     "ORDER HISTORY": lambda reader: sql.OrderHistory(),
     "ACCEPT REPLACEMENT": lambda reader: sql.AcceptReplacement(),
     "ACCEPT CLOCK": lambda reader: sql.AcceptClock(reader.timestamp() if reader.accept("AT") else None),

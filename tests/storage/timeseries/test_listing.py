@@ -21,9 +21,8 @@ from iotdb_cluster.server.query.remote.listing_bytes import (
 from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.storage.timeseries.schema import device_runs
 from iotdb_cluster.storage.timeseries.schema import listing as listings
-from iotdb_cluster.storage.timeseries.schema.child_order import children_in_hash_order
 from iotdb_cluster.storage.timeseries.schema.device_runs import matching_runs
-from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing, listed, total
+from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing, children_in_hash_order, listed, total
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.types.hash_order import in_hash_order, tree_order
 from iotdb_cluster.types.paths import nodes_of, split_series

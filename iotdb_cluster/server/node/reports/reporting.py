@@ -20,12 +20,12 @@ from iotdb_cluster.cluster.controllers.retention.expiry import has_points_at_sta
 from iotdb_cluster.cluster.datagroup.flushing.room import copy_floor_bytes
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.metagroup.jobs import Job
 from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.raft_member import RaftMember
-from iotdb_cluster.server.node.reports.job_reports import job_reports
 from iotdb_cluster.server.node.reports.move_progress import MoveProgress, MoveTargets
 from iotdb_cluster.server.node.reports.series_report import series_report, series_samples
 from iotdb_cluster.sql.names import current_path_text
@@ -42,11 +42,14 @@ from iotdb_cluster.types.disk import summed_by_wait
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, NodeId, address_text
 from iotdb_cluster.types.messages.wording import counted
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.status.jobs import JobTrouble
 from iotdb_cluster.types.status.report import (
     ClockReport,
     DatabaseReport,
     FailedJobReport,
     GroupReport,
+    JobReport,
     LinkReport,
     MoveReport,
     QueryReport,
@@ -210,7 +213,7 @@ def _with_meta_log(report: Report, state: MetaState, agreed_time_ns: int) -> Rep
         unknown_databases=unknown,
         unknown_database_count=len(unknown),
         continuous_queries=query_reports(state, agreed_time_ns),
-        jobs=job_reports(state, agreed_time_ns),
+        jobs=_job_reports(state, agreed_time_ns),
         pipes=pipe_reports(state, agreed_time_ns),
         renames=tuple(
             RenameReport(rename.id, CURRENT.pattern_text(rename.old), CURRENT.pattern_text(rename.new))
@@ -429,3 +432,35 @@ def _of_members(by_address: dict[str, str], state: MetaState) -> dict[str, str]:
     """Return the items of `by_address` whose key is a present member's address, or all if no member is known yet."""
     members = {address_text(node.meta_address) for node in state.nodes}
     return {address: text for address, text in by_address.items() if address in members or not members}
+
+
+def _job_reports(state: MetaState, time_ns: int) -> tuple[JobReport, ...]:
+    return tuple(_job_report(job, state.precision, time_ns) for job in state.jobs.jobs)
+
+
+def _job_report(job: Job, precision: Precision, time_ns: int) -> JobReport:
+    """Build the report of one job (an external program that reports to the cluster).
+
+    Its texts (the reason for its state, and what data it last dropped) are included only if it has a problem. That
+    keeps reports small, and clients ask for them often.
+    """
+    status, now_ms = job.status, time_ns // 1_000_000
+    troubles = job.troubles(now_ms)
+    drop = status.last_drop if JobTrouble.DROPPING in troubles else None
+
+    def seconds_since(time_ms: int) -> int:
+        return max(0, now_ms - time_ms) // 1_000
+
+    lag = None if status.progress is None else max(0, precision.from_ns(time_ns) - status.progress)
+    return JobReport(
+        kind=status.kind,
+        name=status.name,
+        state=status.state.name.lower(),
+        troubles=tuple(map(str, troubles)),
+        report_age_s=seconds_since(job.reported_at_ms),
+        state_age_s=seconds_since(job.state_since_ms),
+        lag_s=None if lag is None else lag // precision.per_second,
+        drop_age_s=None if drop is None else seconds_since(job.time_of(drop)),
+        reason=status.reason if troubles else "",
+        last_drop="" if drop is None else drop.text,
+    )

@@ -7,6 +7,9 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 
+from iotdb_cluster.cluster.metagroup.entries import HistoryOrder
+from iotdb_cluster.cluster.metagroup.member import plan_of
+from iotdb_cluster.cluster.metagroup.membership.replacements import ReplacementStep
 from iotdb_cluster.cluster.replication.waiting import Outcome
 from iotdb_cluster.errors import RequestError, Unsupported
 from iotdb_cluster.server.query.context import QueryContext
@@ -25,10 +28,8 @@ from iotdb_cluster.server.requests.statements.continuous_queries import Continuo
 from iotdb_cluster.server.requests.statements.data_types import DataTypeChange
 from iotdb_cluster.server.requests.statements.databases import DatabaseStatements
 from iotdb_cluster.server.requests.statements.deletes import DeleteStatements
-from iotdb_cluster.server.requests.statements.history_order import order_history
 from iotdb_cluster.server.requests.statements.inserts import InsertStatements
 from iotdb_cluster.server.requests.statements.left_out_parts import LeftOutParts
-from iotdb_cluster.server.requests.statements.replacements import accept_replacement
 from iotdb_cluster.server.requests.statements.running_queries import RunningQueries
 from iotdb_cluster.server.requests.statements.series import SeriesStatements
 from iotdb_cluster.server.requests.statements.series_like import upsert_like
@@ -40,6 +41,7 @@ from iotdb_cluster.sql import account_statements as account_sql
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.continuous import ContinuousQueryChange
 from iotdb_cluster.types.dates.time_zones import normalised
+from iotdb_cluster.types.identity import META_GROUP
 
 _AUDITED = (
     account_sql.AccountChange
@@ -221,9 +223,9 @@ class UpdateExecutor:
             case sql.AcceptClock():
                 await accept_clock(update, statement)
             case sql.OrderHistory():
-                await order_history(update)
+                await _order_history(update)
             case sql.AcceptReplacement():
-                await accept_replacement(update)
+                await _accept_replacement(update)
             case sql.CreateTimeseries():
                 await SeriesStatements(update).create(statement)
             case sql.AlterTimeseries():
@@ -261,3 +263,27 @@ class UpdateExecutor:
                 raise Unsupported(message)
             case _:
                 await AccountStatements(self._node).carry_out(statement, update)
+
+
+async def _order_history(update: UpdateContext) -> None:
+    """Execute ORDER HISTORY, which asks all nodes to sort their older data files by series.
+
+    The request goes into the meta log, so that it outlasts restarts and reaches the nodes that are off. If it is
+    there already, the statement only warns.
+    """
+    state = await update.finder.sync_meta()
+    if state.orders_earlier_history:
+        update.warn("ORDER HISTORY was run before. 'iotdb-cluster status' shows whether files still wait")
+        return
+    await update.node.group_client.one(META_GROUP, plan_of(HistoryOrder(is_wanted=True).payload()), update.deadline)
+
+
+async def _accept_replacement(update: UpdateContext) -> None:
+    """Confirm the automatic replacements of nodes. This ends their warning, and lets the next one go ahead."""
+    unconfirmed = (await update.finder.sync_meta()).replacements.unconfirmed
+    if not unconfirmed:
+        update.warn("no automatic replacement is unconfirmed, so there is nothing to accept")
+        return
+    update.affected += [replacement.address for replacement in unconfirmed]
+    entry = plan_of(ReplacementStep(confirmed=unconfirmed).payload())
+    await update.node.group_client.one(META_GROUP, entry, update.deadline)

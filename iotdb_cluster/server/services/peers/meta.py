@@ -1,15 +1,21 @@
 """`TSMetaService`: the calls of the meta port besides Raft (docs/internals/wire/cluster.md)."""
 
+from iotdb_cluster.health.changes import are_changes_complete, bytes_to_move, node_state
+from iotdb_cluster.health.checks import find_problems
+from iotdb_cluster.health.problem import Problem, Severity
+from iotdb_cluster.health.survey import HealthSurvey
 from iotdb_cluster.protocol.payloads.tables import encode_table, layout_of
 from iotdb_cluster.protocol.rpc.nodes import introduction, node_of, node_struct
 from iotdb_cluster.protocol.rpc.transport import Port
 from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.server.query.remote.examiner import Examination
 from iotdb_cluster.server.requests.audit import audited
 from iotdb_cluster.server.requests.node_changes import NodeChanges
 from iotdb_cluster.server.requests.statements.accounts import AccountStatements
-from iotdb_cluster.server.services.peers.cluster_status import status_struct
 from iotdb_cluster.server.services.peers.raft import Caller, ClusterPorts, RaftService
-from iotdb_cluster.types.identity import NodeId, host_of
+from iotdb_cluster.types.identity import Node, NodeId, host_of
+
+_SEVERITY_NUMBERS = {Severity.FAULT: 0, Severity.WARNING: 1}
 
 
 class MetaService(RaftService):
@@ -63,10 +69,38 @@ class MetaService(RaftService):
         return user
 
     async def cluster_status(self, caller: Caller) -> structs.ClusterStatus:
-        return status_struct(await self._node.examiner.examine())
+        return _status_struct(await self._node.examiner.examine())
 
     def query_node_status(self, caller: Caller) -> structs.TNodeStatus:
         return structs.TNodeStatus()
 
     def check_alive(self, caller: Caller) -> structs.Node:
         return node_struct(self._node.context.me)
+
+
+def _status_struct(examination: Examination) -> structs.ClusterStatus:
+    """Convert the examination of a cluster to the result of `clusterStatus`, which `admin.thrift` describes."""
+    survey, has_quorum = examination
+    return structs.ClusterStatus(
+        nodes=[_node_status(survey, member) for member in survey.members],
+        hasQuorum=has_quorum,
+        changesComplete=has_quorum and are_changes_complete(survey),
+        problems=[_problem(problem) for problem in find_problems(survey)],
+    )
+
+
+def _node_status(survey: HealthSurvey, member: Node) -> structs.NodeStatus:
+    report = survey.reports.get(member.identifier)
+    known_ports = (other.client_ports.get(member.identifier) for other in survey.reports.values())
+    return structs.NodeStatus(
+        node=node_struct(member),
+        clientPort=next(filter(None, known_ports), None) if report is None else report.client_port,
+        release=None if report is None else report.version,
+        state=int(node_state(survey, member)),
+        bytesToMove=bytes_to_move(survey, member.identifier),
+    )
+
+
+def _problem(problem: Problem) -> structs.Problem:
+    severity = _SEVERITY_NUMBERS[problem.severity]
+    return structs.Problem(name=problem.kind, severity=severity, subject=problem.subject, advice=problem.message)

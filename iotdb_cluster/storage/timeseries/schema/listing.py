@@ -19,12 +19,13 @@ from math import inf
 from operator import attrgetter
 from typing import NamedTuple
 
+import numpy as np
+
 from iotdb_cluster.storage.timeseries.schema.branches import NO_BRANCH, Branch
-from iotdb_cluster.storage.timeseries.schema.child_order import children_in_hash_order
 from iotdb_cluster.storage.timeseries.schema.template_matches import CACHED_TEMPLATES, TemplateMatches
 from iotdb_cluster.storage.timeseries.schema.templates import NO_MEASUREMENTS, Template
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree, measurement_of, schema_of
-from iotdb_cluster.types.hash_order import in_hash_order
+from iotdb_cluster.types.hash_order import bucket_of_hash, in_hash_order, table_size
 from iotdb_cluster.types.paths import nodes_of, series_path, split_series
 from iotdb_cluster.types.patterns import Pattern, Places
 from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
@@ -38,6 +39,12 @@ A node with more lists them in the order of creation, so that the first ones are
 _CHILDREN_AT_ONCE = 1_024
 _JOINED_SERIES = 4_096
 """The most series in a row that stands for several devices, so that readers can keep their batches small."""
+
+_MANY_NAMES = 32
+_LONGEST_NAME = 256
+"""The longest name that is hashed with arrays. All names are padded to the longest one, which costs memory."""
+_WEIGHTS = np.array([pow(31, exponent, 1 << 32) for exponent in reversed(range(_LONGEST_NAME))], np.uint32)
+"""The weight of each character in Java's string hash: a power of 31, and 1 for the last character."""
 
 
 class Kind(IntEnum):
@@ -335,3 +342,18 @@ def _merged(rows: Iterator[Listed], later: Iterable[_Source]) -> Iterator[Listed
                     break
                 yield row
         take_from(source)
+
+
+def children_in_hash_order(parent: str, children: Iterable[str]) -> list[str]:
+    """Return the paths of a node's children in the order of a Java hash map of their names (`in_hash_order`).
+
+    It uses arrays instead of a loop over characters.
+    """
+    begin, paths = len(parent) + 1, sorted(children)
+    width = max(map(len, paths), default=begin) - begin
+    if len(paths) < _MANY_NAMES or width > _LONGEST_NAME:
+        return [f"{parent}.{name}" for name in in_hash_order([path[begin:] for path in paths])]
+    padded = "".join([path[begin:].rjust(width, "\0") for path in paths]).encode("utf-32-le", "surrogatepass")
+    hashes = np.frombuffer(padded, "<u4").reshape(-1, width) @ _WEIGHTS[-width:]
+    order = np.argsort(bucket_of_hash(hashes, table_size(len(paths))), kind="stable")
+    return [paths[at] for at in order.tolist()]

@@ -13,6 +13,7 @@ from itertools import islice
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, NamedTuple
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.csv
@@ -28,7 +29,6 @@ from iotdb_cluster.apps.import_export.importer.sources.line_cells import (
     has_single_quote,
     joined_in_quotes,
 )
-from iotdb_cluster.apps.import_export.importer.sources.stray_quotes import StrayQuotes
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, ignore_row
 from iotdb_cluster.apps.import_export.importer.sources.text_file import is_utf_8, line_count
 from iotdb_cluster.errors import MalformedInput
@@ -51,6 +51,8 @@ _BARE_CELLS_MAX = 50
 """The most cells without quotes that are looked at in a piece of a column."""
 _COLUMNS_AT_ONCE = 10_000
 """The most columns that Arrow converts in one call. Meanwhile, it needs 5 kB for each, however few rows there are."""
+
+_QUOTE = ord('"')
 
 
 class Section(NamedTuple):
@@ -89,7 +91,7 @@ class CsvTable:
         self._layout = layout
         self._joins_cells = False
         self._quoted_places: list[int] = []
-        self.stray_quotes = StrayQuotes(header.separator, has_quotes=layout.has_quotes, is_padded=header.is_padded)
+        self.stray_quotes = _StrayQuotes(header.separator, has_quotes=layout.has_quotes, is_padded=header.is_padded)
 
     def find_single_quotes(self) -> None:
         """Find the columns whose cells all stand in single quotes, and read them without these from now on."""
@@ -336,3 +338,39 @@ def _lines_without_record(piece: bytes, columns: Sequence[pa.Array], bad: Sequen
         continued += sum(pc.sum(pc.count_substring(column, "\n"), min_count=0).as_py() for column in columns)
         continued += sum(cell.count("\n") for cells in bad for cell in cells)
     return Counter({Fate.CONTINUED: continued, Fate.BLANK: others - continued})
+
+
+class _StrayQuotes:
+    """Finds the cells with stray quotes in the records of one file.
+
+    With `has_quotes`, a string in quotes may contain separators and line breaks, and doubles its own quotes.
+
+    Such a cell begins with a quote, but does not end with its closing quote. Readers of CSV accept `"3/4" pipe"`, and
+    silently drop some of its quotes. After a stray quote they may also take the following rows for a part of the cell.
+    """
+
+    def __init__(self, separator: str, *, has_quotes: bool, is_padded: bool) -> None:
+        self._has_quotes = has_quotes
+        self._is_border = np.zeros(256, np.bool_)
+        self._is_border[list(f'{separator}\r\n"'.encode())] = True
+        ends = rf"{re.escape(separator)}\r\n"
+        blanks = "[ ]*+" if separator == "\t" else r"[ \t]*+"
+        opening = rf'(?<![^{ends}]) *+"' if is_padded else rf'"(?<![^{ends}]")'
+        if has_quotes:
+            self._cell = re.compile(rf'{opening}(?>(?:[^"]++|"")*)"(?P<stray>{blanks}[^{ends}]++)?')
+        else:
+            self._cell = re.compile(rf'{opening}(?![^{ends}]*"{blanks}(?![^{ends}]))(?P<stray>[^{ends}]*+)')
+
+    def cells_in(self, text: str) -> list[re.Match[str]]:
+        return [cell for cell in self._cell.finditer(text) if cell["stray"] is not None]
+
+    def are_in(self, records: bytes) -> bool:
+        if b'"' not in records or (self._has_quotes and self._are_all_at_borders(records)):
+            return False
+        return bool(self.cells_in(records.decode("latin-1")))
+
+    def _are_all_at_borders(self, records: bytes) -> bool:
+        """True if every quote opens or closes a cell, or is doubled. This is the fast check for ordinary files."""
+        data = np.frombuffer(b"\n" + records + b"\n", np.uint8)
+        quotes = np.flatnonzero(data == _QUOTE)
+        return bool(self._is_border[data[quotes[::2] - 1]].all() and self._is_border[data[quotes[1::2] + 1]].all())
