@@ -142,9 +142,15 @@ def _number_beside_date(dates: Dates, left: Expression, right: Expression) -> Ex
     if not dates:
         return None
     terms = [*_terms(left), *_terms(right)]
-    if len(terms) == 2 or not any(isinstance(term, Constant) and term.value in dates for term in terms):
+    if len(terms) == 2 or not any(_is_written_as_date(dates, term) for term in terms):
         return None
     return next((term for term in terms if _is_bare(dates, term) and integer_of(term) != 0), None)
+
+
+def _is_written_as_date(dates: Dates, term: Expression) -> bool:
+    """Tell a date from a number that only has the same value, as 0 has in a statement that names the start of 1970."""
+    is_date = isinstance(term, Constant) and type(term.value) is int and term.value in dates
+    return is_date and not text_of(term).lstrip("-").isdecimal()
 
 
 def _doubt_about_number(number: Expression) -> str:

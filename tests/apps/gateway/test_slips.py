@@ -108,6 +108,7 @@ ORDINARY_CONDITIONS = {
     "time > SECONDS000": RECENT,
     "time > SECONDS * 1000 - 5": RECENT,
     "time > 1970-01-20T19:05:13.200": ALL,
+    "time >= 1970-01-01T00:00:00+00:00 AND v + 1 > 0": ALL,
     'st != "ok"': ("2d",),
     "1 = 1 AND st = 'bad'": ("2d",),
 }
