@@ -39,7 +39,7 @@ from iotdb_cluster.apps.standard_sql.engine.stored_tables import StoredTable, Vi
 from iotdb_cluster.apps.standard_sql.engine.tables import Table
 from iotdb_cluster.apps.standard_sql.engine.templates import identifier, nodes_in
 from iotdb_cluster.apps.standard_sql.engine.views import ViewExpansion, ViewFailed, blaming, text_to_store
-from iotdb_cluster.apps.standard_sql.engine.workspaces import Workspaces
+from iotdb_cluster.apps.standard_sql.engine.workspaces import ViewColumns, Workspaces
 from iotdb_cluster.apps.standard_sql.engine.zones import zone_named
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState, pg_error_of
 from iotdb_cluster.client.internal_session import InternalSession
@@ -208,15 +208,25 @@ class Engine:
         if self._is_describing_view:  # The view reads the catalog, of which it now needs no rows.
             return pa.schema([])
         with self._call():
-            resolved, self._resolved = self._resolved, {}
-            self._is_describing_view = True
-            try:
-                return self._check_view(table)
-            except ViewFailed:
-                return pa.schema([])
-            finally:
-                self._resolved = resolved
-                self._is_describing_view = False
+            if self.changes:
+                return self._columns_of_view(table)
+            # Each query of the catalog's columns needs those of all views.
+            known = self._workspace.view_columns.get(key := (table.schema_name, table.name))
+            if known is None or not self._schemas.are_current(known.sources):
+                known = ViewColumns(self._columns_of_view(table), self._schemas.name_sources())
+                self._workspace.view_columns.put(key, known, len(known.schema) + len(known.sources.listings))
+            return known.schema
+
+    def _columns_of_view(self, view: View) -> pa.Schema:
+        resolved, self._resolved = self._resolved, {}
+        self._is_describing_view = True
+        try:
+            return self._check_view(view)
+        except ViewFailed:
+            return pa.schema([])
+        finally:
+            self._resolved = resolved
+            self._is_describing_view = False
 
     @property
     def changes(self) -> Changes:

@@ -159,13 +159,17 @@ class Schemas:
         tables = self._cached_tables(schema, own.database)
         if tables is None or _version_of(tables) is not own.version:
             return None
+        others = {other: listed for other, listed in sources.listings.items() if other != schema}
+        return tables.by_name[name] if self.are_current(sources._replace(listings=others)) else None
+
+    def are_current(self, sources: NameSources) -> bool:
+        """Tell whether the names that an earlier statement has resolved with `sources` still mean the same."""
         if sources.databases is not None and sources.databases != self.databases():
-            return None
-        for other in sources.listings.keys() - {schema}:
-            database, version = sources.listings[other]
-            if _version_of(self._list_tables(other, database, self._reader)) is not version:
-                return None
-        return tables.by_name[name]
+            return False
+        return all(
+            _version_of(self._tables.get(schema) or self._list_tables(schema, database, self._reader)) is version
+            for schema, (database, version) in sources.listings.items()
+        )
 
     def _known(self) -> _Databases:
         if self._databases is None:

@@ -5,14 +5,26 @@ several times as much as such a query.
 """
 
 from threading import Lock
+from typing import NamedTuple
+
+import pyarrow as pa
 
 from iotdb_cluster.apps.standard_sql.engine.duck import Duck, Limits
 from iotdb_cluster.apps.standard_sql.engine.plans import Plans
+from iotdb_cluster.apps.standard_sql.engine.schemas import NameSources
 from iotdb_cluster.apps.standard_sql.engine.shapes import Shapes
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 
 IDLE_MAX_COUNT = 10
 """The most DuckDB instances that are kept for reuse, for all users together. Each takes about as much memory as an idle
 connection."""
+_VIEW_COLUMNS_MAX_COUNT = 20_000
+"""The most columns of views that a workspace keeps. Each listing that they depend on counts as one more."""
+
+
+class ViewColumns(NamedTuple):
+    schema: pa.Schema
+    sources: NameSources
 
 
 class Workspace:
@@ -22,6 +34,8 @@ class Workspace:
         self.duck = Duck(limits)
         self.shapes = Shapes()
         self.plans = Plans()
+        self.view_columns: BoundedCache[tuple[str, str], ViewColumns] = BoundedCache(_VIEW_COLUMNS_MAX_COUNT)
+        """The columns that the catalog shows for each view, by its schema and its name."""
 
     def close(self) -> None:
         self.shapes.close()

@@ -308,6 +308,21 @@ def test_the_catalog_lists_tables_and_views(shop):
     assert [(query, query)] == shop.run(f"{definitions} WHERE relkind = 'v'")
 
 
+def test_the_catalog_describes_a_view_again_only_after_a_change(shop, monkeypatch):
+    shop.run("CREATE VIEW report AS SELECT * FROM machines")
+    query = "SELECT column_name FROM information_schema.columns WHERE table_name = 'report' ORDER BY ordinal_position"
+    assert [("ID",), ("Hall",), ("code",)] == shop.run(query)
+    with monkeypatch.context() as patch:
+        patch.delattr(Engine, "_check_view")
+        assert 3 == len(shop.run(query))
+    shop.store("machines", pa.table({"x": [1]}))
+    assert [("x",)] == shop.run(query)
+    shop.run("BEGIN; CREATE OR REPLACE VIEW report AS SELECT 1 AS y")
+    assert [("y",)] == shop.run(query)
+    shop.run("ROLLBACK")
+    assert [("x",)] == shop.run(query)
+
+
 def test_a_change_needs_its_database_if_all_are_searched(shop, port):
     with port.connect(dbname="root") as everything:
         shop.connection = everything
