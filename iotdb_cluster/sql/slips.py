@@ -25,9 +25,9 @@ from iotdb_cluster.sql.time_spans import ORDER_TESTS, integer_of
 
 _TESTS = ORDER_TESTS | {"like", "not like", "regexp", "not regexp", "is null", "is not null"}
 _ARITHMETIC = frozenset({"+", "-", "*", "/", "%", "negative"})
-_CAPITAL_M = re.compile(r"M(?![oOsS])")
+_CAPITAL_M = re.compile(r"(?<![0-9hH])([0-9]+)M(?![oOsS])")
 _MINUTES = re.compile(r"(?<![0-9h])([0-9]+)m(?![os])", re.IGNORECASE)
-"""Matches minutes that may be meant as months. Those after hours, as in `1h30m`, cannot."""
+"""Both match minutes that may be meant as months. Those after hours, as in `1h30m`, cannot."""
 _YEAR, _SMALL = r"(?:19|20)\d\d", r"\d\d?"
 _DATE_IN_PARTS = re.compile(
     rf"{_YEAR}([-/.]){_SMALL}(?:\1{_SMALL})?|{_SMALL}([-/.])(?:{_SMALL}\2)?{_YEAR}|{_SMALL}([-/]){_SMALL}\3{_SMALL}"
@@ -73,7 +73,7 @@ NO_SLIPS = Slips()
 
 def slips_in(dates: Dates, *expressions: Expression | None) -> Slips:
     """Examine all comparisons and other tests in some expressions."""
-    doubts = [doubt for date in dates.values() for doubt in _doubts_about_date(date) if doubt]
+    doubts = [doubt for date in dates.values() for doubt in _doubts_about_date(date)]
     bare_times: list[BareTime] = []
     for test in (part for each in expressions if each for part in parts_of(each)):
         if not isinstance(test, Call) or test.name not in _TESTS:
@@ -98,7 +98,6 @@ def _doubts_about_date(date: WrittenDate) -> Iterator[str]:
             f"the date {date.literal[:_SHOWN]} lies in the year {int(year[0])}. "
             "Begin a date with all four digits of its year, as in 2026-12-31"
         )
-    yield from map(doubt_about_capital_m, date.durations)
 
 
 # ---- strings
@@ -179,7 +178,8 @@ def doubt_about_capital_m(duration: str) -> str:
     """Return a message if a duration has the unit `M`, which many other programs take for months, or else ""."""
     if not _CAPITAL_M.search(duration):
         return ""
-    return f"the unit M would mean minutes, not months: write {_CAPITAL_M.sub('mo', duration)}, or use d, h or s"
+    in_months = _CAPITAL_M.sub(r"\1mo", duration[:_SHOWN])
+    return f"the unit M would mean minutes, not months: write {in_months}, or use d, h or s"
 
 
 def doubt_about_minutes(duration: str) -> str:

@@ -260,6 +260,8 @@ class TimeFilter:
     """
 
     condition: Expression
+    doubts: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    """A message for each slip that the text of the condition shows."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,7 @@
 from iotdb_cluster.sql.expressions import paths_in
 from iotdb_cluster.sql.parser.reader import Reader
 from iotdb_cluster.sql.parser.select import condition
-from iotdb_cluster.sql.slips import NO_SLIPS, doubts_about_upper_bounds, slips_in
+from iotdb_cluster.sql.slips import NO_SLIPS, doubts_about_upper_bounds
 from iotdb_cluster.sql.statements import DeleteByValue, DeleteData
 from iotdb_cluster.sql.time_spans import TIME_SPAN_ONLY, enclosing_span, inner_bounds, time_span
 from iotdb_cluster.types.paths import nodes_of
@@ -23,7 +23,7 @@ def delete(reader: Reader) -> DeleteData | DeleteByValue:
     where = condition(reader)
     slips = NO_SLIPS
     if not reader.is_strict:
-        slips = slips_in(reader.dates, where)
+        slips = reader.take_slips(where)
         for doubt in (*slips.doubts, *doubts_about_upper_bounds(reader.dates, where)):
             reader.invalid(token, f"nothing was deleted, because {doubt}")
 

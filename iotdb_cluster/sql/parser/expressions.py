@@ -19,6 +19,8 @@ _UNARY_PRIORITY = 10
 _CONSTANTS = {"TRUE": True, "FALSE": False}
 _ALIASES = {"min": "min_value", "max": "max_value", "mean": "avg", "first": "first_value", "last": "last_value"}
 _NUMBERS = ("integer", "real")
+_DURATION_OPTIONS = ("max_gap", "unit")
+"""The options of functions whose values are durations."""
 
 
 def parse_expression(reader: Reader, outer_priority: int = 0, left: Expression | None = None) -> Expression:
@@ -210,6 +212,8 @@ def _call(reader: Reader, written: str) -> Call:
             key = reader.text_or_name()
             reader.take()
             options.append((key, reader.text_or_name()))
+            if key.lower() in _DURATION_OPTIONS:
+                reader.judge_duration(reader.peek(-1))
         elif name == "count_if" and len(arguments) == 1:
             arguments.append(parse_keep(reader))
         else:

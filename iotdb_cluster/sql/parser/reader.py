@@ -7,12 +7,13 @@ from typing import NamedTuple, NoReturn
 
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.sql import v2020
+from iotdb_cluster.sql.expressions import Expression
 from iotdb_cluster.sql.limits import MAX_DEPTH, MAX_PATHS
 from iotdb_cluster.sql.local_clock import reading_at
 from iotdb_cluster.sql.names import name_around, quotes_hint
 from iotdb_cluster.sql.parse_error import ParseError, shown
 from iotdb_cluster.sql.rules import Rules
-from iotdb_cluster.sql.slips import WrittenDate
+from iotdb_cluster.sql.slips import Slips, WrittenDate, doubt_about_capital_m, slips_in
 from iotdb_cluster.sql.times import (
     BadTime,
     CalendarDuration,
@@ -76,6 +77,8 @@ class Reader:
         self.starts: dict[str, Token] = {}
         """The first token of each clause that `begins` has accepted, by the clause's first word. Error messages point
         to these tokens."""
+        self._doubts: dict[str, Token] = {}
+        """The doubts about durations that `take_slips` has not returned yet, each with its duration."""
         self._depth = 0
         self._farthest = 0
         self._expected: list[str] = []
@@ -299,6 +302,7 @@ class Reader:
     def duration(self, precision: Precision | None = None, *, is_literal: bool = False) -> int:
         """Parse a duration, and return it in the unit `precision`, which defaults to that of the cluster."""
         token = self.take() if self.next.kind == "duration" else self.refuse("a duration such as 1d2h")
+        self.judge_duration(token)
         try:
             return duration_of(token.text, precision or self.source.precision)
         except BadTime as error:
@@ -312,6 +316,24 @@ class Reader:
         self.duration()
         source = self.source
         return window_length(self.peek(-1).text, source.precision, calendar_months=source.rules.calendar_months)
+
+    # ---- slips
+
+    def judge_duration(self, token: Token) -> None:
+        """Note a doubt about the unit of a duration, which may be in quotes. Clients of IoTDB 0.10 get none."""
+        if not self.is_strict and (doubt := doubt_about_capital_m(token.content)):
+            self._doubts.setdefault(doubt, token)
+
+    def take_slips(self, *expressions: Expression | None) -> Slips:
+        """Return the slips in some expressions and in all durations so far. The caller must refuse or report them."""
+        slips, doubts = slips_in(self.dates, *expressions), tuple(self._doubts)
+        self._doubts.clear()
+        return slips._replace(doubts=(*doubts, *slips.doubts)) if doubts else slips
+
+    def refuse_doubts(self) -> None:
+        """Raise an error for a doubtful duration that `take_slips` has not returned, so that none passes in silence."""
+        for doubt, token in self._doubts.items():
+            self.invalid(token, doubt)
 
     # ---- paths
 

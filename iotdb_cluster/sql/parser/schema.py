@@ -4,7 +4,6 @@ from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.parse_error import shown
 from iotdb_cluster.sql.parser.reader import Reader, raise_semantic_error
-from iotdb_cluster.sql.slips import doubt_about_capital_m
 from iotdb_cluster.sql.statements import Alteration, AlterTimeseries, StatementSequence
 from iotdb_cluster.types.buckets import AUTO_GROUPS, BUCKETS
 from iotdb_cluster.types.paths import node_of, nodes_of, series_path
@@ -274,8 +273,6 @@ def _ttl(reader: Reader, path: str) -> sql.SetTtl:
     if reader.accept_new("INF"):
         return sql.SetTtl(path, FOR_EVER, token.text)
     ttl_ms = reader.duration(Precision.MS) if token.kind == "duration" else reader.integer("the time to live")
-    if not reader.is_strict and (doubt := doubt_about_capital_m(token.text)):
-        reader.invalid(token, doubt)
     return sql.SetTtl(path, ttl_ms, token.text)
 
 

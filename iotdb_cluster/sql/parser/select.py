@@ -8,7 +8,7 @@ from iotdb_cluster.sql.expressions import Call, Expression, Path, paths_in
 from iotdb_cluster.sql.parser import v2020_forms
 from iotdb_cluster.sql.parser.expressions import checked_depth, parse_constant, parse_expression, parse_keep
 from iotdb_cluster.sql.parser.reader import Reader, raise_semantic_error
-from iotdb_cluster.sql.slips import NO_SLIPS, BareTime, Slips, slips_in
+from iotdb_cluster.sql.slips import NO_SLIPS, BareTime, Slips
 from iotdb_cluster.sql.times import CalendarDuration, duration_of, follows_skipped_midnight
 from iotdb_cluster.sql.tokens import Token
 from iotdb_cluster.sql.tree import REST, FillMethod, FillRule, GapFill, Grouping, Item, Query, SortBy, SortKey
@@ -54,13 +54,11 @@ def _slips(
     having: Expression | None,
     grouping: Grouping | None,
 ) -> Slips:
-    """Examine the conditions of a query, and the time range of its windows."""
+    """Examine the conditions and durations of a query, and the time range of its windows."""
     if reader.is_strict:
         return NO_SLIPS
     calls = [item.expression for item in items if isinstance(item.expression, Call)]
-    slips = slips_in(
-        reader.dates, where, having, grouping.control if isinstance(grouping, _BY_VALUES) else None, *calls
-    )
+    slips = reader.take_slips(where, having, grouping.control if isinstance(grouping, _BY_VALUES) else None, *calls)
     if reader.is_continuous or not isinstance(grouping, tree.TimeGroups):
         return slips
     bounds = [BareTime(time) for time in (grouping.start, grouping.end) if time not in reader.dates]

@@ -75,7 +75,10 @@ def _statement(reader: Reader) -> Statement:
     statement = rest(reader) if rest else None
     if statement is None:
         reader.refuse()
-    return statement if reader.next.kind == "end" else reader.refuse("the end")
+    if reader.next.kind != "end":
+        reader.refuse("the end")
+    reader.refuse_doubts()
+    return statement
 
 
 def _explain_changes(reader: Reader) -> Statement:

@@ -120,6 +120,24 @@ ORDINARY_QUERIES = [
     "SELECT time_weighted_sum(v) FROM DB.d WHERE time >= now() - 1d",
     "SELECT avg(v) FROM DB.* WHERE v > 0 GROUP BY LEVEL=1",
     "SELECT increase(v) FROM DB.d",
+    "SELECT count(v) FROM DB.d GROUP BY([now() - 1H30M, now()), 5m, 1MO)",
+    "SELECT time_in_state(st, 'value'='1M', 'unit'='1MS') FROM DB.d WHERE time >= now() - 1d",
+]
+QUERIES_WITH_A_DURATION = [
+    "SELECT count(v) FROM DB.d GROUP BY([now() - 1d, now()), {})",
+    "SELECT count(v) FROM DB.d GROUP BY([now() - 1d, now()), 1h, {})",
+    "SELECT count(v) FROM DB.d GROUP BY LOCAL TIME([now() - 1d, now()), {})",
+    "SELECT count(v) FROM DB.d GROUP BY SESSION({})",
+    "SELECT v FROM DB.d FILL(PREVIOUS, {})",
+    "SELECT v FROM DB.d WHERE time < now() - {} AND time < now() - 7200s",
+    "SELECT time_weighted_avg(v, 'MAX_GAP'='{}') FROM DB.d WHERE time >= now() - 1d",
+    "SELECT time_weighted_sum(v, 'unit'='{}') FROM DB.d WHERE time >= now() - 1d",
+    "SHOW DEVICES DB.** WHERE time > now() - {}",
+]
+CHANGES_WITH_A_DURATION = [
+    "INSERT INTO DB.d(time, v) VALUES(now() - {}, 1.5)",
+    "CREATE CQ unit BEGIN SELECT avg(v) INTO DB_m.d(v) FROM DB.d GROUP BY({}) END",
+    "CREATE CQ unit RESAMPLE EVERY {} BEGIN SELECT avg(v) INTO DB_m.d(v) FROM DB.d GROUP BY(1h) END",
 ]
 MISSING_SERIES = ["rec.st", "new.v", "new.*", "7.*"]
 """Paths that match nothing, but are no mistake: a device lacks a field, or has not written yet."""
@@ -272,6 +290,34 @@ def test_a_doubtful_query_is_refused_except_for_the_libraries_of_iotdb(ways, pla
                 assert filled(slip.remedy) in way.send(query) or way.variant == "for charts", (way, slip)
     for way in ways.for_reads():
         assert "looks like seconds" in way.send(f"{plant.path}.d.v", int(WORDS["SECONDS"])), way
+
+
+@pytest.mark.parametrize("form", QUERIES_WITH_A_DURATION)
+def test_a_capital_m_is_doubtful_in_each_duration_of_a_query(ways, plant, form):
+    query = filled(form.format("120M"), plant.path)
+    for way in ways.for_queries():
+        if form.startswith("SHOW") and way.entrance == "POST /grafana/v1/query/expression":
+            continue  # This route takes the parts of a SELECT.
+        if way.kind is not ClientKind.LIBRARY:
+            assert "write 120mo" in refusal_of(way, query), way
+        else:
+            assert "write 120mo" in way.send(query) or way.variant == "for charts", way
+    list(ways.session.query(filled(form.format("120mo"), plant.path)))
+    assert ways.session.warning is None
+
+
+@pytest.mark.parametrize("form", CHANGES_WITH_A_DURATION)
+def test_a_capital_m_is_doubtful_in_each_duration_of_a_change(ways, plant, form):
+    statement, is_query = filled(form.format("1M"), plant.path), form.startswith("CREATE CQ")
+    for way in ways.for_changes():
+        if is_query and way.kind is ClientKind.LIBRARY:
+            assert "write 1mo" in way.send(statement) or way.variant == "for charts", way
+            ways.session.execute("DROP CQ unit")
+        else:
+            assert "write 1mo" in refusal_of(way, statement), way
+    ways.session.execute(filled(form.format("1mo"), plant.path))
+    if is_query:
+        ways.session.execute("DROP CQ unit")
 
 
 def test_each_way_in_tells_a_missing_series_from_a_mistake_in_a_query(ways, plant):

@@ -251,10 +251,13 @@ class Statements:
                 effects.insert(0, await count_effect(self._node, context, permissions, statement.change))
             return table_answer([("Effect", DataType.TEXT)], [(effect,) for effect in effects])
         if isinstance(statement, sql.Show):
+            warnings: Sequence[str] = ()
             if isinstance(statement.filter, sql.TimeFilter):
                 permissions.require(READ_TIMESERIES, statement.patterns)
+                warnings = warn_or_refuse(statement.filter.doubts, is_guarded=session.is_guarded)
             listing = SchemaListing(statement, self._node, context, session.rules, permissions.visible())
-            return await listing.answer()
+            listed = await listing.answer()
+            return replace(listed, warnings=[*warnings, *listed.warnings]) if warnings else listed
         assert isinstance(statement, sql.ShowInfo), "there is no other kind of query"
         if statement.what == "continuous queries":
             return await show_continuous_queries(self._node, session, context.deadline)
