@@ -45,6 +45,7 @@ from iotdb_cluster.columns.device_pages import Devices
 from iotdb_cluster.columns.values import PACKED_TIME
 from iotdb_cluster.errors import WARNING, RowsRefused, ValueRefused
 from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.protocol.wire.limits import Limits
 from iotdb_cluster.tls import File
 from iotdb_cluster.types.client_kinds import ClientKind
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of
@@ -330,7 +331,8 @@ class BaseSession:
 
         With columns: `times` are numbers or timestamps. Each of `measurements` has a type, which must be that of its
         series, and a value for each time. Masked values, nulls, None, and `NA` or NaN in pandas are gaps. Columns with
-        gaps are written as a table is, so their numbers are converted if they fit their series.
+        gaps, or with more than a million rows, are written as a table is, so their numbers are converted if they fit
+        their series.
 
         With a table: `time` names the column of times. Without it, this is the column `Time` or `time`, or the index of
         a DataFrame. Times are timestamps or such numbers. All other columns are measurements. Nulls are gaps, and so is
@@ -349,7 +351,8 @@ class BaseSession:
         if time is not None or is_table(measurements):
             raise ValueRefused("a table brings its own types, times and columns: give it alone, or with time=")
         typed = read_typed_columns(device, measurements, data_types, times, columns, self._zone, self.precision)
-        if typed.has_gaps:
+        # The response to a tablet has a status for each row, which must fit into one message.
+        if typed.has_gaps or len(typed.times.values) > Limits().elements:
             return self._insert_table(typed.as_table(), choices)
         return self._insert_typed(typed, choices)
 

@@ -3,12 +3,14 @@
 import struct
 from dataclasses import replace
 
+import numpy as np
 import pytest
 
 from iotdb_cluster.apps.line_protocol.parser import parse
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables import mixed_rows
 from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.protocol.wire.limits import Limits
 from iotdb_cluster.server.requests.ingest import layout, router, steps
 from iotdb_cluster.server.services.v2020 import tablets, values
 from iotdb_cluster.types import write_limits
@@ -170,3 +172,13 @@ def test_parts_for_many_databases_travel_in_several_calls(node, new_name, monkey
     with Session([node.client_address]) as session:
         session.insert_rows(rows)
     assert [[(T, own[0])] for *_, own in rows] == [rows_of(node, f"SELECT v FROM {device}") for device, *_ in rows]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("count", [Limits().elements, Limits().elements + 1])
+def test_a_tablet_may_have_more_rows_than_a_response_may_have_statuses(node, new_name, count):
+    device, numbers = f"{new_name()}.d", np.arange(count)
+    with Session([node.client_address]) as session:
+        assert count == session.insert_tablet(device, ["v"], ["INT32"], T + numbers, [numbers])
+        assert "INT32" in next(iter(session.query(f"SHOW TIMESERIES {device}.v")))
+    assert [(count, count - 1)] == rows_of(node, f"SELECT count(v), last_value(v) FROM {device}")
