@@ -34,6 +34,9 @@ class Rule(NamedTuple):
     """The rows to compare with the stored points in any case, because they may meet a value that no memory knows."""
     are_redelivered: bool = False
     """True if the `unsure` rows may repeat any earlier rows."""
+    stale: Positions = NO_ROWS
+    """The `unsure` rows that may be of any age. A different value at the timestamp of such a row is taken for a later
+    correction, so the row's value is skipped: it neither replaces the stored one, nor moves beside it."""
 
 
 class Collision(NamedTuple):
@@ -60,6 +63,8 @@ class Resolution(NamedTuple):
     """The longest move of these values, in the cluster's unit."""
     remember: Callable[[], None] = lambda: None
     """Enters the moves into the memory. The write itself must be remembered, too, with the new timestamps."""
+    skipped: Sequence[Collision] = ()
+    """The values of `Rule.stale` rows that must not be written either, which is no error."""
 
 
 CLEAN = Resolution()
@@ -233,8 +238,13 @@ class _Neighbourhood:
         write, values = self._write, self._values
         row_at = self._rows_to_place(colliding, suspects)
         cells = list(zip(values.rows.tolist(), map(self._lanes.__getitem__, self._series), strict=True))
-        for (position, lane), value in zip(cells, values.keys.tolist(), strict=True):
-            row_at[position].values[lane] = value
+        stale, skipped = set(self._rule.stale.tolist()), []
+        for at, ((position, lane), value) in enumerate(zip(cells, values.keys.tolist(), strict=True)):
+            time = row_at[position].own_time
+            if position in stale and time in lane.stored and not lane.has_stored(time, value):
+                skipped.append(Collision(position, values.names[at], is_within_request=False))
+            else:
+                row_at[position].values[lane] = value
         rows = [row for row in dict.fromkeys(row_at.values()) if row.values]
         place_rows(rows, self._rule.precision.per_second)
         times = write.times.copy()
@@ -253,6 +263,7 @@ class _Neighbourhood:
             sum([len(row.values) for row in moved]),
             max([abs(row.time - row.own_time) for row in moved], default=0),
             partial(self._remember, rows, times, refused),
+            skipped,
         )
 
     def _rows_to_place(self, colliding: Positions, suspects: Positions) -> dict[int, Row]:

@@ -33,6 +33,9 @@ _SAME_TIME = (
     "its values have the time of other ones, so they move to free timestamps. If a key tells different sensors apart, "
     "pass --device-key or --measurement-key"
 )
+_TAKEN_TIME = (
+    "a retained value is skipped, because its series already has another value at that time, which may be a correction"
+)
 
 
 @dataclass(slots=True)
@@ -215,13 +218,15 @@ class Decoder:
 
     def _rule_for(self, messages: Sequence[Message], positions: list[int], has_time: Mask, replaces: Mask) -> Rule:
         """Return the rule for some rows, given the position of each one's message, and whether it states its time."""
-        is_old = np.array([message.is_sent_again or message.is_retained for message in messages])[positions]
+        is_retained = np.array([message.is_retained for message in messages])[positions]
+        is_old = is_retained | np.array([message.is_sent_again for message in messages])[positions]
         return Rule(
             self._precision,
             moves=True,
             replaces=replaces & has_time,
             unsure=(is_old & has_time).nonzero()[0],
             are_redelivered=True,
+            stale=is_retained.nonzero()[0],
         )
 
     def _checked(
@@ -286,6 +291,9 @@ class _CollisionResolver:
         for row, name, *_ in resolution.refused:
             reason = reason_of_refusal(rule.precision, write.rests_ns.item(row))
             add_reason(remarks.refused, batch.line_numbers[row], name_of(name), reason)
+        if resolution.skipped:
+            # All topics share one notice, because a new session may get thousands of retained messages.
+            remarks.note(batch.line_numbers[resolution.skipped[0].row], About.TAKEN_TIME, "", _TAKEN_TIME)
         if resolution.moved_rows and not write.has_rests:
             for row in np.flatnonzero(rows.times != write.times).tolist():
                 remarks.note(batch.line_numbers[row], About.SAME_TIME, rows.devices[row], _SAME_TIME)

@@ -20,6 +20,7 @@ class About(Enum):
     WRONG_TIME = auto()
     TIME_AHEAD = auto()
     SAME_TIME = auto()
+    TAKEN_TIME = auto()
     OWN_CLOCK = auto()
 
 

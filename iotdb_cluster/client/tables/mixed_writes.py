@@ -62,15 +62,16 @@ class MixedWrite(RowsWrite):
 
 
 def resolved_rows(rows: MixedRows, resolution: Resolution) -> MixedRows:
-    """Return rows with their new timestamps and without the refused values, or the same object if they are clean."""
+    """Return rows with their new timestamps and without refused or skipped values. Clean rows stay the same object."""
     if resolution.times is not None:
         rows = replace(rows, times=resolution.times)
-    return _without_values(rows, resolution.refused) if resolution.refused else rows
+    left_out = [*resolution.refused, *resolution.skipped]
+    return _without_values(rows, left_out) if left_out else rows
 
 
-def _without_values(rows: MixedRows, refused: Sequence[Collision]) -> MixedRows:
-    shapes, skipped = rows.shapes, {(each.row, each.name) for each in refused}
-    changed = np.unique([each.row for each in refused])
+def _without_values(rows: MixedRows, left_out: Sequence[Collision]) -> MixedRows:
+    shapes, skipped = rows.shapes, {(each.row, each.name) for each in left_out}
+    changed = np.unique([each.row for each in left_out])
     lengths = shapes.lengths[rows.shape_of[changed]]
     numbers = shapes.numbers[ranges(shapes.bounds[rows.shape_of[changed]], lengths)]
     cells = zip(changed.repeat(lengths).tolist(), numbers.tolist(), strict=True)

@@ -12,7 +12,7 @@ from iotdb_cluster.apps.mqtt.session import SubscriberSession
 from iotdb_cluster.apps.mqtt.values import points_of
 from iotdb_cluster.types.precision import Precision
 from tests.apps.mqtt.messages import NOW_NS, THEN, message, printed
-from tests.apps.mqtt.plant import Plant
+from tests.apps.mqtt.plant import NOW_MS, Plant
 
 FORMS = {
     "iso": lambda us, v: json.dumps({"ts": f"2023-11-14T22:13:20.{us:06}Z", "v": v}),
@@ -90,6 +90,39 @@ def test_messages_that_come_again_after_a_restart_add_no_point(node, root, form)
         for again in sent[1:]:
             plant.store([again._replace(is_sent_again=True)])
     assert {"a.v": {0: 1, 1: 2, 2: 3, 3: 4}} == plant.points()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize(
+    "given", [reading(0, v=999, w=1), reading(100, v=999, w=1), ("a", f"a v=999,w=1 {NOW_NS}")], ids=str
+)
+def test_a_retained_message_leaves_a_corrected_value_alone(node, root, given, restarts):
+    with closing(SubscriberSession([node.client_address], dialect="2020")) as reader:
+        plant = Plant(root, reader)
+        retained = [each._replace(is_retained=True) for each in plant.arrived(given)]
+        for _ in range(2):
+            assert not plant.store(retained).notices
+        assert {"a.v": {0: 999}, "a.w": {0: 1}} == plant.points()
+        root.insert_row(f"{plant.prefix}.a", NOW_MS, ["v"], [21.5])
+        if restarts:
+            plant.restart()
+        remarks = plant.store(retained)
+    assert {"a.v": {0: 21.5}, "a.w": {0: 1}} == plant.points()
+    assert not remarks.refused
+    (notice,) = remarks.notices.values()
+    assert "already has another value" in notice.text
+
+
+@pytest.mark.slow
+def test_only_the_retained_values_whose_timestamps_are_taken_are_skipped(node, root):
+    with closing(SubscriberSession([node.client_address], dialect="2020")) as reader:
+        plant = Plant(root, reader)
+        root.insert_row(f"{plant.prefix}.a", NOW_MS, ["v", "x"], [21.5, 1.5])
+        retained, redelivered = plant.arrived(reading(0, v=999, w=1), reading(0, x=2.5))
+        plant.store([retained._replace(is_retained=True)])
+        plant.store([redelivered._replace(is_sent_again=True)])
+    assert {"a.v": {0: 21.5}, "a.w": {0: 1}, "a.x": {0: 1.5, 1: 2.5}} == plant.points()
 
 
 @pytest.mark.slow
