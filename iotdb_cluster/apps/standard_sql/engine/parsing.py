@@ -171,8 +171,8 @@ def _query_of(text: str, most_bytes: float) -> Query:
     replace_range_tests(tree)
     full_names = tuple(
         (node.catalog, node.db, node.table if isinstance(node, exp.Column) else node.name)
-        for node in tree.find_all(exp.Table, exp.Column)
-        if node.catalog
+        for node in tree.walk()
+        if isinstance(node, exp.Table | exp.Column) and node.catalog
     )
     return Query(tree, _parameter_count(tree), is_explain, frozenset(zones_in(tree)), full_names=full_names)
 

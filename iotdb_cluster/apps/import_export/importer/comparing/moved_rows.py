@@ -182,8 +182,8 @@ def _with_other_columns(
     taken = set(zip(file_of, equal_rows.tolist(), strict=True))
     rows_with: dict[int, list[int]] = {}
     for row, own in sorted(cells_of.items()):
-        candidates = chain.from_iterable(sorted([rows_with.get(cell, []) for cell in own.values()], key=len))
-        for other in candidates:
+        candidates = sorted([rows_with.get(cell, []) for cell in own.values()], key=len)
+        for other in chain.from_iterable(candidates):
             if (file_of[row], other) not in taken and (own | cells_of[other]).items() >= own.items():
                 originals[row] = other
                 taken.add((file_of[row], other))
