@@ -154,6 +154,8 @@ class StoreHistory:
         self._copies: list[object] = []
         self.seen_losses = _stored_ids(place.disk, f"{place.directory}/{SEEN_LOSSES_FILE}")
         """The ids of other replicas' lost files for which this store's files of the same times were kept aside."""
+        self.foreign_losses: set[bytes] = set()
+        """The ids of lost files whose database was neither in this store nor in its log when they became known."""
 
     @property
     def directory(self) -> str:

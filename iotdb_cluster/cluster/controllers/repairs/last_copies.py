@@ -34,12 +34,13 @@ def unseen_losses(store: GroupStore, state: MetaState) -> list[IncompleteRecord]
     """Return the lost files of other replicas in whose times this replica may have rows that it has not protected.
 
     A record that came with a restored backup does not count: no replica of this cluster has lost anything then.
+    A store without the database may have all of it in its log, so the loss counts until that log has been applied.
     """
     return [
         record
         for record in state.continuous_queries.incomplete
         if (record.database, record.id) in state.pipes.known_losses
-        and store.schema.has_database(record.database)
+        and (store.schema.has_database(record.database) or record.id not in store.history.foreign_losses)
         and record.id not in store.history.seen_losses
         and all(loss.id != record.id for loss in store.reads.losses_of(record.database))
     ]
@@ -86,7 +87,11 @@ class LastCopies:
         for member in self._groups:
             try:
                 for record in unseen_losses(member.store, self._cluster.state):
-                    await self._protect(member, record)
+                    await apply_own_log(member)
+                    if member.store.schema.has_database(record.database):
+                        await self._protect(member, record)
+                    else:
+                        member.store.history.foreign_losses.add(record.id)
                 for report in unreported_losses(member, self._cluster.state):
                     plan = plan_of(pipe_payload(report))
                     await self._group_client.one(META_GROUP, plan, self._context.write_deadline())
@@ -104,7 +109,6 @@ class LastCopies:
         """
         context, store, database = self._context, member.store, record.database
         history, spans = store.history, [each.span for each in record.ranges]
-        await apply_own_log(member)
         if history.has_rows_in_memory(database, spans):
             await member.flushing.flush_up_to(member.applied.index, Deadline.after(context.clock, _FLUSH_MS))
         space_limit = SpaceLimit(context.disk, copy_floor_bytes(context))

@@ -83,15 +83,19 @@ def test_a_replica_that_returns_by_a_snapshot_keeps_the_rows_that_the_others_hav
     scene.compare_all_replicas()
 
 
-def with_rows_on_one_absent_node(*, has_flushed=True, is_cut_off=False, **knobs):
-    """The other two nodes have given up their file with these rows. Returns the scene and the absent node."""
+def with_rows_on_one_absent_node(*, has_flushed=True, is_cut_off=False, is_new=False, **knobs):
+    """The other two nodes have given up their file with these rows. Returns the scene and the absent node.
+
+    With `is_new`, the rows are the first ones of their database.
+    """
     scene = HistoryScene(**knobs).boot()
     scene.watch.is_on = False
     scene.may_replicas_differ = True
     *survivors, absent = scene.nodes
     scene.days = 2
-    scene.write(DEVICES[0], [DAY_MS])
-    scene.sql("FLUSH")
+    if not is_new:
+        scene.write(DEVICES[0], [DAY_MS])
+        scene.sql("FLUSH")
     scene.settle()
     scene.write(DEVICES[0], [0, 10, 20])
     if has_flushed:
@@ -203,11 +207,17 @@ def intend_to_move_the_database(scene, node):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("kept_entries", "has_flushed"), [(1_000, True), (8, False)], ids=["log", "snapshot"])
-def test_a_replica_keeps_the_given_up_rows_aside_although_their_database_has_moved(kept_entries, has_flushed):
+@pytest.mark.parametrize(
+    ("kept_entries", "has_flushed", "is_new"),
+    [(1_000, True, False), (8, False, False), (1_000, False, True), (8, False, True)],
+    ids=["log", "snapshot", "log of a new database", "snapshot of a new database"],
+)
+def test_a_replica_keeps_the_given_up_rows_aside_although_their_database_has_moved(kept_entries, has_flushed, is_new):
     # The move may begin before any node has reported the loss.
     with patch.object(LastCopies, "step", AsyncMock()):
-        scene, absent = with_rows_on_one_absent_node(has_flushed=has_flushed, log_keep_entries=kept_entries)
+        scene, absent = with_rows_on_one_absent_node(
+            has_flushed=has_flushed, is_new=is_new, log_keep_entries=kept_entries
+        )
         group = scene.owner(DATABASE)
         for _ in range(2):
             scene.write_until_the_log_is_dropped()
