@@ -232,6 +232,7 @@ struct ScanGroupRequest {
   8: required string consistency
   9: required i64 deadline_ms
   10: optional binary whole_scan  // as in queryDevices
+  11: optional bool wants_version  // since format 14: the schema version of the data group follows the page
 }
 
 /** Since format 6: the changed times of a database that a data group has yet to report to the meta group. */

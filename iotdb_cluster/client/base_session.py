@@ -509,6 +509,7 @@ class BaseSession:
         `devices` are distinct paths, or one pattern as for `devices`. Without `measurements`, all are read. A row has a
         value in at least one of them; with `all_rows`, in any series of its device. Unknown devices, and series that
         the user may not read, are left out. Each block is one request, so the blocks are not one snapshot.
+        Raises `RequestError` if a series is deleted, renamed or revoked before all its rows are read.
         """
         rows = RowChoice.ALL if all_rows else RowChoice.WITH_VALUES
         return self._devices.scan(devices, measurements, self._bound(first), self._bound(last), rows)

@@ -11,6 +11,7 @@ from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.client.calls.job_calls import report_job
 from iotdb_cluster.client.calls.relation_calls import RelationCalls
 from iotdb_cluster.client.calls.row_calls import check_all_written
+from iotdb_cluster.client.calls.series_check import SeriesCheck
 from iotdb_cluster.client.connections.failover import Failover
 from iotdb_cluster.client.connections.logins import Login
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns, MixedRows, rows_of_columns
@@ -210,6 +211,10 @@ class InternalSession(BaseSession):
         A block may have `SparseColumns` with far more cells than fit into memory, so the caller must go by its points.
         """
         return self._devices.scan_pages(devices, measurements, first, last, RowChoice.WITH_VALUES)
+
+    def series_check(self, devices: Sequence[str]) -> SeriesCheck:
+        """Return the check that a reader of these devices needs if it joins the results of several requests."""
+        return SeriesCheck(self._devices, devices)
 
     def read_stored(self, stored: StoredPoints) -> None:
         """Add the stored points around a collision, as far as this session may see them."""

@@ -51,6 +51,8 @@ class DevicePage:
 
     With an aggregation, all devices of the page may have more rows from then on.
     """
+    schema_version: int | None = None
+    """The version of the data group's schema after the page was read, if the member has told it."""
 
     @property
     def size_bytes(self) -> int:

@@ -7,13 +7,16 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from iotdb_cluster.client.calls.series_check import SeriesCheck
 from iotdb_cluster.client.calls.sparse_blocks import ExpandingColumns, block_bounds
 from iotdb_cluster.client.connections.logins import Login, Logins
 from iotdb_cluster.client.connections.one_thread import UNCHECKED, Turn
 from iotdb_cluster.client.connections.statuses import check
 from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows, counts_of
-from iotdb_cluster.columns.device_pages import Devices
+from iotdb_cluster.columns.device_pages import DevicePage, Devices
 from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.listed_series import measurements_of_devices
+from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.columns.scan_progress import ScanProgress
 from iotdb_cluster.columns.sparse import Cells, SparseColumns, cells_of
 from iotdb_cluster.columns.values import Times
@@ -59,6 +62,10 @@ def rows_in(block: DeviceBlock) -> DeviceRows:
     return DeviceRows(block.devices, block.counts.cumsum(dtype=ENDS), block.times, block.columns)
 
 
+type _CheckPage = Callable[[Positions, DevicePage, bool], None]
+"""Gets the positions of a page's devices in the scan, the page, and whether more pages follow."""
+
+
 class DeviceCalls:
     """Sends the requests that list devices and read their rows.
 
@@ -87,8 +94,12 @@ class DeviceCalls:
         last: int | None,
         rows: RowChoice,
     ) -> Iterator[DeviceBlock]:
-        """Yield blocks for programs: their columns are plain ones that can be compared, copied and pickled."""
-        for block in self.scan_pages(devices, measurements, first, last, rows):
+        """Yield blocks for programs: their columns are plain ones that can be compared, copied and pickled.
+
+        Raises `TypeChanged` instead of missing rows of a series that is deleted or renamed meanwhile.
+        """
+        # The newest rows say what exists now, as SELECT LAST does.
+        for block in self.scan_pages(devices, measurements, first, last, rows, is_whole=rows is not RowChoice.NEWEST):
             if isinstance(block.columns, SparseColumns):
                 yield from _small_blocks(block, block.columns)
             else:
@@ -103,14 +114,17 @@ class DeviceCalls:
         rows: RowChoice,
         *,
         for_collisions: bool = False,
+        is_whole: bool = False,
     ) -> Iterator[DeviceBlock]:
         """Yield a block for each response. It may have `SparseColumns`, which are too large to be expanded.
 
-        For `for_collisions`, see `queryDevices` in the IDL.
+        For `for_collisions`, see `queryDevices` in the IDL. With `is_whole`, the scan fails if a series is deleted
+        between its responses before all its rows are read.
         """
         if isinstance(measurements, str):
             raise ValueRefused(f"measurements: a list of names is needed, not the string {measurements!r}")
-        written = self.devices(devices).paths if isinstance(devices, str) else tuple(devices)
+        listed = self.devices(devices) if isinstance(devices, str) else None
+        written = tuple(devices) if listed is None else listed.paths
         paths = tuple(map(stored_path, written))
         if len(set(paths)) < len(paths):
             raise ValueRefused("a scan names a device twice: name each once")
@@ -124,7 +138,8 @@ class DeviceCalls:
             rows=rows,
             takes_sparse_pages=True,
         )
-        for block in self.query(scan, for_collisions=for_collisions):
+        check_page = _WholeScan(self, scan, listed).check_page if is_whole else None
+        for block in self.query(scan, for_collisions=for_collisions, check_page=check_page):
             # Programs get the devices in their own spelling.
             yield replace(block, devices=tuple(map(written.__getitem__, block.positions.tolist())))
 
@@ -134,13 +149,14 @@ class DeviceCalls:
         note_version: Callable[[int | None], None] = lambda version: None,
         *,
         for_collisions: bool = False,
+        check_page: _CheckPage | None = None,
     ) -> Iterator[DeviceBlock]:
         def ask(request: DeviceScan) -> Any:
             answer = self._call("queryDevices", encode_scan(request), for_collisions)
             note_version(answer.ownVersion)
             return answer
 
-        return _blocks(scan, ask)
+        return _blocks(scan, ask, check_page)
 
     def _call(self, method: str, *arguments: object) -> Any:
         def attempt(login: Login, timeout_ms: int) -> Any:
@@ -150,6 +166,38 @@ class DeviceCalls:
 
         with self._turn:
             return self._logins.failover_for().run(attempt, repeatable=True, patient=True)
+
+
+class _WholeScan:
+    """Checks that the devices of each later page still have the series that they had when the scan began.
+
+    Most scans have one page, which is one snapshot. So the series are listed only when a second page is needed.
+    """
+
+    def __init__(self, calls: DeviceCalls, scan: DeviceScan, matches: Devices | None) -> None:
+        self._calls = calls
+        self._scan = scan
+        self._matches = matches
+        """The list from which the devices were taken, if the scan was given a pattern."""
+        self._check: SeriesCheck | None = None
+        self._expected: dict[str, frozenset[str]] = {}
+
+    def check_page(self, positions: Positions, page: DevicePage, has_more: bool) -> None:
+        devices = list(map(self._scan.devices.__getitem__, positions.tolist()))
+        if self._check is not None:
+            self._check.check(devices, self._expected)
+        elif has_more:
+            self._check = SeriesCheck(self._calls, self._scan.devices)
+            self._expected = self._check.present(self._scan.devices)
+            # A series may have been deleted between the first requests and this list.
+            earlier = {} if self._matches is None else measurements_of_devices(self._matches)
+            if count := int(page.counts[-1]):
+                rows = DeviceRows(tuple(devices), page.counts.cumsum(dtype=ENDS), page.times, page.columns)
+                names = [name for name, _ in rows.slice(len(rows) - count, len(rows)).with_values().columns]
+                earlier[devices[-1]] = earlier.get(devices[-1], frozenset()).union(names)
+            self._expected |= {device: self._expected[device] | names for device, names in earlier.items()}
+            if (wanted := self._scan.measurements) is not None:
+                self._expected = {device: names & wanted for device, names in self._expected.items()}
 
 
 def _small_blocks(block: DeviceBlock, columns: SparseColumns) -> Iterator[DeviceBlock]:
@@ -164,7 +212,7 @@ def _small_blocks(block: DeviceBlock, columns: SparseColumns) -> Iterator[Device
         yield DeviceBlock(block.devices[own], block.positions[own], counts, block.times[low:high], expanding)
 
 
-def _blocks(scan: DeviceScan, ask: Callable[[DeviceScan], Any]) -> Iterator[DeviceBlock]:
+def _blocks(scan: DeviceScan, ask: Callable[[DeviceScan], Any], check_page: _CheckPage | None) -> Iterator[DeviceBlock]:
     """Yield each page of a scan that has rows. `ask` sends one request, and returns its `ScanAnswer`."""
     progress = ScanProgress(scan)
     while progress.has_more:
@@ -175,6 +223,8 @@ def _blocks(scan: DeviceScan, ask: Callable[[DeviceScan], Any]) -> Iterator[Devi
         if len(places) != len(page.counts) or places.min() != 0 or places.max() >= len(request.devices):
             raise MalformedInput(f"a page of {len(page.counts)} devices that were not all requested")
         read = progress.advance(places, page, is_full=answer.isFull)
+        if check_page is not None:
+            check_page(read, page, progress.has_more)
         if len(page.times):
             has_rows = page.counts > 0
             positions = read[has_rows].astype(np.int32)

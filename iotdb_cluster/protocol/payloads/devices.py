@@ -57,7 +57,7 @@ def _read_devices(reader: PayloadReader) -> Devices:
     return Devices(paths, kinds, kind_of)
 
 
-def encode_page(page: DevicePage) -> bytes:
+def encode_page(page: DevicePage, *, with_version: bool = False) -> bytes:
     parts: list[Packed] = [i32(len(page.counts)), bytes([page.resume is not None]), i64(page.resume or 0)]
     arrays: list[Packed] = [packed(page.counts), packed(page.times)]
     if isinstance(page.columns, SparseColumns):
@@ -78,6 +78,8 @@ def encode_page(page: DevicePage) -> bytes:
         padding = bytes(-size % _ALIGNMENT)
         parts += (padding, array)
         size += len(padding) + len(array)
+    if with_version and page.schema_version is not None:
+        parts.append(i64(page.schema_version))
     return b"".join(parts)
 
 
@@ -100,6 +102,9 @@ def _read_page(reader: PayloadReader) -> DevicePage:
         key = reader.text(), reader.ordinal(DataType, reader.u8())
         return key, reader.boolean()
 
+    def read_version() -> int | None:
+        return reader.i64() if reader.left else None
+
     devices, has_resume, resume = reader.i32(), reader.boolean(), reader.i64()
     width = reader.i32()
     if width == _SPARSE:
@@ -114,7 +119,7 @@ def _read_page(reader: PayloadReader) -> DevicePage:
     times = _read_array(reader, TIME, rows)
     if width == _SPARSE:
         cells = {of: _read_cells(reader, names.split("\n"), of, points, rows) for names, of, points in lists}
-        return DevicePage(counts, times, SparseColumns(rows, cells), resume if has_resume else None)
+        return DevicePage(counts, times, SparseColumns(rows, cells), resume if has_resume else None, read_version())
     columns: dict[ColumnKey, Column] = {}
     for key, has_gaps in heads:
         valid = None
@@ -122,7 +127,7 @@ def _read_page(reader: PayloadReader) -> DevicePage:
             bits = _read_array(reader, np.dtype(np.uint8), (rows + 7) // 8)
             valid = np.unpackbits(bits, count=rows, bitorder="little").view(np.bool_)
         columns[key] = _read_column(reader, key[1], rows, valid)
-    return DevicePage(counts, times, columns, resume if has_resume else None)
+    return DevicePage(counts, times, columns, resume if has_resume else None, read_version())
 
 
 def _read_cells(reader: PayloadReader, names: list[str], data_type: DataType, points: int, row_count: int) -> Cells:

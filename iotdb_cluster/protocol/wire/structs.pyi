@@ -375,6 +375,7 @@ class ScanGroupRequest(_Struct):
     consistency: str
     deadline_ms: int
     whole_scan: bytes | None = ...
+    wants_version: bool | None = ...
 
 class SchemaVersionAnswer(_Struct):
     status: TSStatus

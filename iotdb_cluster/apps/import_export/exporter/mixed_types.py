@@ -66,13 +66,15 @@ def split_by_types(session: InternalSession, query: str) -> tuple[pa.Schema, Ite
     }
     alike: dict[tuple[tuple[str, str], ...], list[str]] = {}
     for device, own in sorted(of_device.items()):
-        alike.setdefault(tuple(sorted(own)), []).append(".".join([ROOT, *map(_in_backticks, nodes_of(device)[1:])]))
+        alike.setdefault(tuple(sorted(own)), []).append(device)
 
     def tables() -> Iterator[pa.Table]:
+        series_check = session.series_check(list(of_device))
         for own, devices in alike.items():
             names = ", ".join(_in_backticks(name) for name, _ in own)
             for first in range(0, len(devices), _DEVICES_IN_QUERY):
-                paths = ", ".join(devices[first : first + _DEVICES_IN_QUERY])
+                some = devices[first : first + _DEVICES_IN_QUERY]
+                paths = ", ".join(".".join([ROOT, *map(_in_backticks, nodes_of(device)[1:])]) for device in some)
                 with session.query(f"SELECT {names} FROM {paths}{found['rest']}") as part:
                     part.keeps_bytes = True
                     for table in part.tables():
@@ -82,6 +84,8 @@ def split_by_types(session: InternalSession, query: str) -> tuple[pa.Schema, Ite
                             for key, field in columns.items()
                         ]
                         yield pa.table([*table.columns[:2], *arrays], names=schema.names)
+                # Each query looks for its series anew, and would not notice that one has vanished before it began.
+                series_check.check(some, dict.fromkeys(some, frozenset(dict(own))))
 
     schema = pa.schema([time.with_name(TIME), pa.field(DEVICE, pa.string()), *columns.values()])
     return schema, tables()

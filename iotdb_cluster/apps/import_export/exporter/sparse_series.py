@@ -18,6 +18,7 @@ from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.columns.arrow_arrays import ARROW, cells_from_arrow, cells_to_arrow, column_to_arrow
 from iotdb_cluster.columns.frames import Column, merged_times
+from iotdb_cluster.columns.listed_series import measurements_of_paths
 from iotdb_cluster.columns.sparse import CELLS_PER_POINT, Cells, SparseColumns, concatenated_cells
 from iotdb_cluster.columns.sparse_rows import series_of_points
 from iotdb_cluster.columns.values import TIME, Times, blank, text_bytes_of
@@ -54,7 +55,8 @@ class SparseSeries:
         """The place and the type of each series, by its device and measurement."""
         for place, (path, kind) in enumerate(zip(paths, schema.types[1:], strict=True), 1):
             self._series[split_series(path)] = place, _DATA_TYPES[kind]
-        self._devices = sorted({device for device, _ in self._series})
+        self._measurements = measurements_of_paths(paths)
+        self._devices = sorted(self._measurements)
         self._names = sorted({name for _, name in self._series})
         self._types = sorted({data_type for _, data_type in self._series.values()})
         self.listed_schema = self._listed_table(self._joined([])).schema
@@ -73,12 +75,16 @@ class SparseSeries:
         return cls(session, schema, paths) if first is not None and isinstance(first.columns, SparseColumns) else None
 
     def listed_tables(self, first: int | None) -> Iterator[pa.Table]:
-        """Fetch the rows from a time on, in order of time. Raises `TypeChanged` if a series was widened meanwhile."""
+        """Fetch the rows from a time on, in order of time.
+
+        Raises `TypeChanged` if a series was widened, deleted or renamed meanwhile.
+        """
         if len(self._devices) > 1:
             slices = self._slices(LEAST_TIME if first is None else first)
         else:
             slices = map(self._listed, self._session.scan_pages(self._devices, self._names, first, None))
-        return (self._listed_table(rows) for rows in slices if len(rows.times))
+        yield from (self._listed_table(rows) for rows in slices if len(rows.times))
+        self._session.series_check(self._devices).check(self._devices, self._measurements)
 
     def _slices(self, first: int) -> Iterator[ListedRows]:
         """Scan all devices for one slice of time after the other, whose lengths adapt to the density of the points."""

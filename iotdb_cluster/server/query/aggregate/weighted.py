@@ -227,7 +227,7 @@ class _Batch:
         """Return a column for each piece."""
         for feeds, rows in self._similar_devices().items():
             devices = list(map(self._tables[feeds[0][1]].devices.__getitem__, rows[:, 0].tolist()))
-            left = self._read_local(feeds, devices, rows)
+            left = await self._read_local(feeds, devices, rows)
             await self._scan(feeds, [devices[at] for at in left], rows[left])
         found: dict[int, Column] = {}
         for table, positions in zip(self._tables, self._positions, strict=True):
@@ -419,7 +419,7 @@ class _Batch:
             found[feeds] = np.column_stack([ranges(starts_of_feed, counts) for starts_of_feed in of_feeds])
         return found
 
-    def _read_local(self, feeds: Sequence[_Feed], devices: Sequence[str], rows: Positions) -> list[int]:
+    async def _read_local(self, feeds: Sequence[_Feed], devices: Sequence[str], rows: Positions) -> list[int]:
         """Add the points of the local devices whose rows are stored in order, without a scan.
 
         Returns the positions of the other devices, which need `_scan`.
@@ -441,6 +441,7 @@ class _Batch:
                 for places, page in chunks.pages(list(dict.fromkeys(key for key, _ in feeds))):
                     self._add(page, feeds, rows[own[places]])
                 is_read[np.delete(own, chunks.unordered)] = True
+        await self._sources.check_opened(local)
         left: list[int] = np.flatnonzero(~is_read).tolist()
         return left
 

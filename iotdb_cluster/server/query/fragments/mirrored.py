@@ -5,10 +5,12 @@ over several groups.
 """
 
 from collections.abc import Sequence
+from functools import partial
 
 from iotdb_cluster.cluster.datagroup.readers import RemoteReader
 from iotdb_cluster.columns.filters import check_filter, fulfilled, time_bounds
 from iotdb_cluster.columns.frames import Column, Points
+from iotdb_cluster.columns.listed_series import measurements_of_paths
 from iotdb_cluster.errors import WrongGroup
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.fragments.open_rows import OpenRows
@@ -19,6 +21,7 @@ from iotdb_cluster.server.query.predicates import time_range
 from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.query.scan.row_scan import scan_rows
+from iotdb_cluster.server.query.scan.series_check import expecting
 from iotdb_cluster.server.query.scan.slot_checks import databases_met
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.storage.timeseries.read.series_scan import SeriesScan
@@ -104,7 +107,8 @@ class MirroredReads:
             check_type(series[0].schema if series else None, asked.data_type)
             if condition is not None:
                 check_filter(condition, asked.data_type if series else None)
-            sources, times = Sources(finder.finder), time_range(*time_bounds(condition))
+            sources = Sources(expecting(finder.finder, partial(measurements_of_paths, [asked.path])))
+            times = time_range(*time_bounds(condition))
             rows = scan_rows(sources, series, times, [0]) if series else Computed(types, ())
             found = _open_points(asked, Mapped(rows, types, matching), context)
             try:

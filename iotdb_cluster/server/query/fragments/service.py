@@ -13,6 +13,7 @@ from iotdb_cluster.cluster.datagroup.groups import is_outvoted_follower
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.replication.runtime import unknown_group
 from iotdb_cluster.columns.device_pages import DevicePage
+from iotdb_cluster.columns.listed_series import measurements_of_paths
 from iotdb_cluster.errors import Busy, MalformedInput
 from iotdb_cluster.protocol.payloads.schemas import encode_schemas
 from iotdb_cluster.server.query.context import QueryContext
@@ -28,6 +29,7 @@ from iotdb_cluster.server.query.scan.listings import held_device_runs, held_rows
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.row_scan import scan_rows
 from iotdb_cluster.server.query.scan.scan_checks import check_scan
+from iotdb_cluster.server.query.scan.series_check import expecting
 from iotdb_cluster.server.query.scan.slot_checks import check_held, check_known, check_readable, slots_here
 from iotdb_cluster.server.query.scan.sources import Sources, open_held_devices
 from iotdb_cluster.server.query.selection import KnownSeries
@@ -142,13 +144,16 @@ class Fragments:
         _check_rows(request)
         context, cluster = self._context(request), self._node.cluster
         member = await self._level(request, context.deadline)
+        version = member.store.schema.version
         for path, data_type in request.series:
             await check_series(self._node, member, path, data_type, context.deadline)
         if not all(cluster.state.database_of(path) for path, _ in request.series):
             # A scan finds no rows in a database that this node does not know yet.
             await cluster.catch_up(context.deadline)
         series = [KnownSeries(TimeseriesSchema(*each), member.group) for each in request.series]
-        sources = Sources(RouteFinder(self._node, context))
+        finder = RouteFinder(self._node, context)
+        finder.first_versions[member.group] = version
+        sources = Sources(expecting(finder, partial(measurements_of_paths, [each.path for each in series])))
         stream = scan_rows(sources, series, request.condition, range(request.wanted), request.limit)
         context.has_begun = True
         rows = OpenRows(

@@ -40,7 +40,9 @@ from iotdb_cluster.server.query.predicates import Predicate, all_of, time_range
 from iotdb_cluster.server.query.rows import Rows, empty_rows
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.query.scan.reverse_scan import ReverseScan
+from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.row_scan import newest_span
+from iotdb_cluster.server.query.scan.series_check import expecting
 from iotdb_cluster.server.query.scan.series_runs import RunFinder, SeriesRun, in_batches, without_repeats
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.server.query.selection import Catalog, KnownSeries
@@ -72,7 +74,6 @@ class QueryPlanner:
         self._context = context
         self._rules = rules
         self._catalog = CatalogReader(node, context)
-        self._sources = Sources(self._catalog.finder)
 
     @property
     def catalog(self) -> CatalogReader:
@@ -167,14 +168,18 @@ class QueryPlanner:
 
     async def explain(self, bound: BoundQuery, *, is_verbose: bool) -> Answer:
         """Describe what the query would read, and on which nodes."""
-        return await explain(bound, self._sources, is_verbose=is_verbose)
+        return await explain(bound, Sources(self._catalog.finder), is_verbose=is_verbose)
+
+    def finder_for(self, bound: BoundQuery) -> RouteFinder:
+        """Return a finder whose scans fail if they would miss a series of the query, because it no longer exists."""
+        return expecting(self._catalog.finder, bound.measurements_by_device)
 
     def answer(self, bound: BoundQuery) -> Answer:
         """Plan the query and return its result. No points are read until a client asks for pages."""
         query = bound.query
         if not bound.scopes:
             return Answer(bound.columns, "QUERY", (Pages(in_memory(empty_rows(()), ())),))
-        plan = _Plan(bound, self._sources)
+        plan = _Plan(bound, Sources(self.finder_for(bound)))
         if query.last:
             return Answer(bound.columns, "LAST", (Pages(plan.last_points()),))
         pages = tuple(map(Pages, [plan.rows()] if query.aligned else plan.columns_apart()))

@@ -11,6 +11,7 @@ from functools import cached_property, lru_cache
 from itertools import product
 
 from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.listed_series import MeasurementsByDevice, measurements_of_paths
 from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan, StoredCall
 from iotdb_cluster.server.query.aggregate.operators import Feed
 from iotdb_cluster.server.query.aggregate.select_last import LastSeries
@@ -391,6 +392,12 @@ class BoundQuery:
     """The doubts (see `query/doubts.py`) that the binding has found, such as a condition that mixes devices."""
     unmatched: tuple[Unmatched, ...] = ()
     """The first names and paths of the query that match no series. With `classes`, other devices may have a match."""
+
+    def measurements_by_device(self) -> MeasurementsByDevice:
+        """Return the measurements that the query reads in each device, also in those for which a sample stands."""
+        of_samples = measurements_of_paths(series.path for scope in self.scopes for series in scope.series)
+        members = {} if self.classes is None else self.classes.members
+        return {device: names for sample, names in of_samples.items() for device in members.get(sample, (sample,))}
 
     @property
     def series(self) -> list[KnownSeries]:

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import cache, partial
-from itertools import repeat
+from itertools import islice, repeat
 from typing import NamedTuple
 
 import numpy as np
@@ -19,7 +19,7 @@ from iotdb_cluster.columns.values import TIME, Times
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.remote.calls import ScanRequest
-from iotdb_cluster.server.query.scan.routes import RouteFinder
+from iotdb_cluster.server.query.scan.routes import GroupVersion, RouteFinder
 from iotdb_cluster.server.query.scan.slot_checks import check_held, check_known, check_readable
 from iotdb_cluster.server.query.scan.store_pages import page_of_store
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, empty_page
@@ -108,6 +108,8 @@ class ScannedDevices(NamedTuple):
     """The ascending positions, in the request, of the devices that the page was asked for. The first is 0."""
     page: DevicePage
     """The page, which may end before the last of the devices at `positions`."""
+    group: GroupId | None = None
+    """The data group that has read the page, or None if no group was asked."""
 
     @property
     def is_full(self) -> bool:
@@ -121,9 +123,14 @@ async def scan_devices(
     """Read a page with the first device of a scan, and with later devices of the same database and data group.
 
     Without `grants`, everything is readable. Devices whose database this node does not know have no rows, so the caller
-    must have synced the meta log.
+    must have synced the meta log. Raises `TypeChanged` if a series that the finder expects no longer exists.
     """
-    return await finder.retry_while_moving(partial(_scan_once, finder, scan, grants, max_cells))
+    scanned = await finder.retry_while_moving(partial(_scan_once, finder, scan, grants, max_cells))
+    if finder.check_series is not None:
+        positions, page, group = scanned
+        version = None if group is None or page.schema_version is None else GroupVersion(group, page.schema_version)
+        await finder.check_series(version, map(scan.devices.__getitem__, islice(positions, len(page.counts))))
+    return scanned
 
 
 class DeviceCursor:
@@ -188,9 +195,9 @@ async def _scan_once(
         member = finder.members.find(home.group)
     if member is None:
         _, page = await node.ask_remote_member(node.calls.scan_devices, request, context)
-        return ScannedDevices(positions, page)
+        return ScannedDevices(positions, page, home.group)
     await check_readable(node, member, request.slots, context.deadline, is_strong=context.is_strong)
-    return ScannedDevices(positions, read_page(node, member, request, context))
+    return ScannedDevices(positions, read_page(node, member, request, context), home.group)
 
 
 def _first_region(node: NodeParts, devices: tuple[str, ...], grants: ReadGrants | None) -> _Region:
@@ -252,4 +259,4 @@ def read_page(node: NodeParts, member: DataGroupMember, request: ScanRequest, co
     page = page_of_store(member.store, request.database, request.scan, limits, context.check)
     check_held(member, request.slots)
     check_known(member, request.slots, request.slot_count)
-    return page
+    return replace(page, schema_version=member.store.schema.version)

@@ -30,6 +30,13 @@ class Lookup(NamedTuple):
     """The patterns for which only the series of one device are needed: the device before their last node."""
 
 
+class GroupVersion(NamedTuple):
+    """A data group with the version of its schema, which changes whenever a series is created, widened or deleted."""
+
+    group: GroupId
+    schema: int
+
+
 class Routes:
     """The data groups and slots that can have matches of some patterns, according to one state of the meta group."""
 
@@ -86,6 +93,10 @@ class RouteFinder:
         self.node = node
         self.context = context
         self.members = LocalMembers(node, context)
+        self.first_versions: dict[GroupId, int | None] = {}
+        """The schema version of each data group from before the query first looked for series in it."""
+        self.check_series: Callable[[GroupVersion | None, Iterable[str]], Awaitable[None]] | None = None
+        """The check that devices must pass after they were read (see `series_check.py`)."""
         self._has_synced_meta = False
 
     @property
@@ -119,6 +130,9 @@ class RouteFinder:
             # The catch-up may have brought new databases, and with them other data groups.
             routes = self.routes(lookup)
         await self._catch_up(routes.patterns, with_meta=False)
+        for group in routes.patterns:
+            if group not in self.first_versions and (member := self.members.find(group)) is not None:
+                self.first_versions[group] = member.store.schema.version
         return routes
 
     async def retry_while_moving[T](self, read: Callable[[], Awaitable[T]]) -> T:
@@ -150,6 +164,7 @@ class RouteFinder:
         context, known = self.context, routes.state.slot_map.slot_count
         request = SeriesRequest(group, context.consistency, context.left_ms, patterns, sorted(slots), listing, known)
         _, answer = await self.node.ask_remote_member(self.node.calls.find_series, request, context)
+        self.first_versions.setdefault(group, answer.schema_version)
         return answer
 
     async def _catch_up(self, groups: Iterable[GroupId], *, with_meta: bool) -> None:

@@ -31,7 +31,6 @@ from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.server.query.scan.whole_devices import rows_between
 from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.types.devices import SCAN_MAX_DEVICES, SCAN_MAX_LIMIT, RowLimit
-from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.spans import Span
@@ -65,7 +64,7 @@ def scan_rows(
     if plan.residual is not None:
         # Most rows may still fail the condition.
         first_rows *= _GROWTH**2
-    stream = _RowScan(sources, plan, {series.path for series in known}, min(first_rows, SLICE_ROWS))
+    stream = _RowScan(sources, plan, min(first_rows, SLICE_ROWS))
     if plan.residual is None and plan.places == list(range(len(stream.data_types))):
         return stream
     return project(stream, plan.residual, plan.places)
@@ -91,10 +90,9 @@ async def newest_span(
 class _RowScan:
     """The rows of all devices of a plan, joined by time. The columns are those of one device after the other."""
 
-    def __init__(self, sources: Sources, plan: RowPlan, paths: set[str], first_rows: int) -> None:
+    def __init__(self, sources: Sources, plan: RowPlan, first_rows: int) -> None:
         self._sources = sources
         self._plan = plan
-        self._paths = paths
         self._types = [tuple([data_type for _, data_type in keys]) for scan in plan.scans for keys in scan.keys]
         self.data_types: DataTypes = tuple([data_type for types in self._types for data_type in types])
         self._slice_rows = first_rows
@@ -114,7 +112,6 @@ class _RowScan:
                 self.close()
                 return empty_rows(self.data_types)
             await self._read_slice(first)
-            await self._check_series()
         self._sources.context.check()
         if len(self._of_devices) == 1:
             self._times = self._times[:0]
@@ -146,27 +143,9 @@ class _RowScan:
         for scans in () if plan.tests_while_reading else plan.searches:
             times = await edge_times(self._sources.finder, scans, (first, plan.spans[-1][1]), _OLDEST_ROW)
             if not len(times):
-                await self._check_series()
                 return None
             first = times.item(0)
         return first
-
-    async def _check_series(self) -> None:
-        """Raise an error if a series was deleted since the query began to read it.
-
-        A deleted series has no values, so only the series without a value in the present slice are looked up.
-        """
-        doubtful = self._paths & self._sources.read_paths
-        self._sources.read_paths |= self._paths
-        if not doubtful:
-            return
-        devices = (pair for shared in self._plan.scans for pair in zip(shared.scan.devices, shared.keys, strict=True))
-        for (device, keys), rows in zip(devices, self._of_devices, strict=False):
-            for (name, _), column in zip(keys, rows.columns, strict=True):
-                if len(rows) and (column.valid is None or column.valid.any()):
-                    doubtful.discard(series_path(device, name))
-        if doubtful:
-            await self._sources.check_not_deleted(doubtful)
 
     async def _read_slice(self, first: int) -> None:
         context, plan = self._sources.context, self._plan
@@ -224,7 +203,7 @@ class _Slice:
             offered = waiting[:SCAN_MAX_DEVICES]
             devices = tuple(map(shared.scan.devices.__getitem__, offered))
             scan = replace(shared.scan, devices=devices, first=self._first, last=self.last)
-            places, page = await scan_devices(self._finder, scan, None, cells)
+            places, page, _ = await scan_devices(self._finder, scan, None, cells)
             page = self._cut(page)
             self._held_bytes += page.size_bytes
             self._finder.context.track_memory(self._owner, self._held_bytes)

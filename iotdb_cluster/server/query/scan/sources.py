@@ -6,11 +6,10 @@ from functools import partial
 
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.columns.runs import Positions
-from iotdb_cluster.errors import SlotMoving, TypeChanged
+from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.remote.calls import LastPointsRequest
-from iotdb_cluster.server.query.scan.catalog import CatalogReader
-from iotdb_cluster.server.query.scan.routes import RouteFinder
+from iotdb_cluster.server.query.scan.routes import GroupVersion, RouteFinder
 from iotdb_cluster.server.query.scan.slot_checks import check_held, slots_here
 from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
@@ -47,8 +46,6 @@ class Sources:
         self.members = finder.members
         self.stream_count = 1
         """The number of result streams that are read side by side. They share the memory for reading."""
-        self.read_paths: set[str] = set()
-        """The series whose rows the query has begun to read."""
 
     def is_local(self, group: GroupId) -> bool:
         """Tell whether the query reads the series of a data group on this node."""
@@ -66,12 +63,11 @@ class Sources:
             raise
         return found
 
-    async def check_not_deleted(self, paths: Collection[str]) -> None:
-        """Raise `TypeChanged` if one of these series no longer exists."""
-        found = await CatalogReader(self.node, self.context, self.finder).find(sorted(paths), frozenset(paths))
-        for path, matches in found.items():
-            if all(series.path != path for series in matches):
-                raise TypeChanged(f"{path} was deleted or renamed while it was read: try again")
+    async def check_opened(self, by_group: Mapping[GroupId, Collection[str]]) -> None:
+        """Raise `TypeChanged` if devices that were read through `open_devices` lack a series of the query."""
+        if self.finder.check_series is not None:
+            for group, devices in by_group.items():
+                await self.finder.check_series(GroupVersion(group, self._member(group).store.schema.version), devices)
 
     def summary_hour(self, series: KnownSeries, first: int, last: int) -> int | None:
         """Return the length of an hour in timestamp units, if summaries (precomputed aggregates) may cover a series.

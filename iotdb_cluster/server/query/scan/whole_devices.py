@@ -96,7 +96,7 @@ async def read_whole_devices(
         (alike,) = (scan_of[waiting] == number).nonzero()
         scan = replace(scans[number], devices=list(map(devices.__getitem__, waiting[alike].tolist())))
         # A scan covers one region, so it may skip devices. They wait for the next scan.
-        places, page = await scan_devices(finder, scan, None, BATCH_CELLS)
+        places, page, _ = await scan_devices(finder, scan, None, BATCH_CELLS)
         asked = waiting[alike[places]]
         whole_count = len(page.counts) - (page.resume is not None)
         if whole_count < len(asked):

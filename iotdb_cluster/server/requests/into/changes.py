@@ -13,6 +13,7 @@ from iotdb_cluster.server.query.plan.binder import Binder, StatementCache
 from iotdb_cluster.server.query.plan.planner import QueryPlanner
 from iotdb_cluster.server.query.plan.scopes import BoundQuery
 from iotdb_cluster.server.query.rows import Rows
+from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.server.requests.into.copied_points import CopiedPoints, scanned_rows
 from iotdb_cluster.server.requests.into.select_into import (
@@ -66,7 +67,7 @@ class IntoChanges:
         targets = await checked_targets(self._planner.catalog, bound, self._permissions)
         self._readable = {copy: series for copy, series in targets.items() if series and self._may_read(series)}
         if (points := CopiedPoints.of(bound, list(targets))) is not None:
-            await self._count_copied(points)
+            await self._count_copied(points, self._planner.finder_for(bound))
         else:
             with closing(self._planner.answer(bound)) as source:
                 while len(rows := await source.pages[0].page(PAGE_ROWS, PAGE_BYTES)):
@@ -86,9 +87,8 @@ class IntoChanges:
             return path, points, None, None
         return path, points, points - self._present[key], self._different[key]
 
-    async def _count_copied(self, points: CopiedPoints) -> None:
+    async def _count_copied(self, points: CopiedPoints, finder: RouteFinder) -> None:
         """Compare the points of a plain copy with a scan of each target device over the same time range."""
-        finder = self._planner.catalog.finder
         readable: dict[str, set[str]] = {}
         for copy in self._readable:
             readable.setdefault(copy.device, set()).add(copy.measurement)

@@ -96,7 +96,7 @@ class SelectInto:
             if points is None:
                 await self._write_rows(planner.answer(bound), bound, copies)
             else:
-                await self._write_points(points.pages(planner.catalog.finder), bound, copies)
+                await self._write_points(points.pages(planner.finder_for(bound)), bound, copies)
             await self.pass_on_tag_keys(
                 [copy for copy in copies if existing[copy] or self._written[copy.device, copy.measurement]]
             )

@@ -196,8 +196,9 @@ class Statements:
 
         try:
             with query.using(), nullcontext() if is_urgent else self._heavy.first_call(context, text, session.user):
-                # A slot may move, or a series be widened, between the search for series and their first rows.
-                is_read = isinstance(statement, Query) and not statement.into
+                # A slot may move, or a series change, between the search for series and their first rows.
+                is_select = isinstance(statement, Query) and not statement.into
+                is_read = is_select or isinstance(statement, sql.Show | sql.ExplainEffects)
                 return await (
                     self._node.group_client.retry_while_moving(begin_read, context.deadline) if is_read else begin()
                 )

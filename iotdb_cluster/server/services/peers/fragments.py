@@ -83,6 +83,7 @@ class RemoteFragments:
             slot_count=request.slot_count,
             consistency=request.consistency,
             deadline_ms=request.timeout_ms,
+            wants_version=True,
         )
         page = decode_page(await self._call(at, "scanGroup", struct, request.timeout_ms))
         if len(page.counts) > len(request.scan.devices):
@@ -177,7 +178,7 @@ class FragmentService:
             slots=request.slots,
             slot_count=max(request.slot_count, SLOT_COUNT),
         )
-        return encode_page(await self._fragments.scan_devices(asked))
+        return encode_page(await self._fragments.scan_devices(asked), with_version=bool(request.wants_version))
 
     async def changed_times(self, request: structs.ChangedTimesRequest, caller: Caller) -> bytes:
         asked = ChangesRequest(*_read(request), request.database, request.slots, max(request.slot_count, SLOT_COUNT))

@@ -63,8 +63,8 @@ def next_page_repeats_its_device(self, limits):
 
 async def devices_end_with_their_page(*arguments):
     """ALIGN BY DEVICE takes the first rows of a long device for all."""
-    positions, page = await devices.scan_devices(*arguments)
-    return positions, replace(page, resume=None)
+    scanned = await devices.scan_devices(*arguments)
+    return scanned._replace(page=replace(scanned.page, resume=None))
 
 
 def aggregates_end_with_their_page(*arguments):
