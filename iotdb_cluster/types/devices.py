@@ -180,11 +180,6 @@ class DeviceScan:
             aggregation = replace(aggregation, groups=list(map(aggregation.groups.__getitem__, positions)))
         return replace(self, devices=tuple(map(self.devices.__getitem__, positions)), aggregation=aggregation)
 
-    @property
-    def has_clauses(self) -> bool:
-        """True if the scan has a condition, a limit or an aggregation."""
-        return bool(self.condition) or self.limit is not None or self.aggregation is not None
-
 
 @dataclass(frozen=True, slots=True)
 class DeviceKind:

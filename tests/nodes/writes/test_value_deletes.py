@@ -7,7 +7,10 @@ from structlog.testing import capture_logs
 
 from iotdb_cluster.client.interactive.confirmations import confirmation_for
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.columns.sparse import SparseColumns
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.server.query.scan import devices
+from iotdb_cluster.server.requests.into import copied_points
 from iotdb_cluster.server.requests.statements import matching_rows
 from tests.client.internal import internal
 from tests.nodes.rig import one_node, wait_for
@@ -83,6 +86,53 @@ def test_just_the_counted_points_go_and_a_repetition_changes_nothing(root, db, s
     for _ in range(2):
         root.execute(statement)
         assert before - deleted == points_of(root, db)
+
+
+@pytest.mark.parametrize("is_flushed", [False, True])
+@pytest.mark.parametrize("condition", ["ok = 0", "ok + 1 = 1", "ok < 1 OR time < 0", "ok IS NULL OR ok = 0"])
+def test_the_search_reads_the_points_of_a_sparse_device_and_not_its_cells(
+    root, database, monkeypatch, condition, is_flushed
+):
+    series, count = 300, 1_200
+    root.insert_rows(
+        [(f"{database}.plc", at, ["ok", f"s{at % series}"], [at // series % 2, 1.0]) for at in range(count)]
+    )
+    if is_flushed:
+        root.execute("FLUSH")
+    cells, read = [], devices.page_of_store
+
+    def counted(*arguments):
+        page = read(*arguments)
+        is_sparse = isinstance(page.columns, SparseColumns)
+        cells.append(page.columns.points if is_sparse else len(page.times) * len(page.columns))
+        return page
+
+    monkeypatch.setattr(devices, "page_of_store", counted)
+    monkeypatch.setattr(copied_points, "PAGE_CELLS", 3_000)
+    statement = f"DELETE FROM {database}.plc.s* WHERE {condition}"
+    assert "deletes 600 points of 300 series" in str(list(root.query(f"EXPLAIN CHANGES {statement}")))
+    cells.clear()
+    root.execute(statement)
+    assert sum(cells) <= 2 * 2 * count, "two reads of at most all points"
+    assert [(count, 2, 2)] == list(root.query(f"SELECT count(ok), count(s0), count(s299) FROM {database}.plc"))
+
+
+def test_a_tested_series_that_is_widened_meanwhile_is_tested_by_its_new_type(node, root, database, monkeypatch):
+    root.execute_batch(
+        [f"CREATE TIMESERIES {database}.d.v FLOAT", f"INSERT INTO {database}.d(time, v) VALUES (1, 0.1)"]
+    )
+    pending, plan = [f"ALTER TIMESERIES {database}.d.v SET DATA TYPE DOUBLE"], matching_rows.searches_for
+
+    def widen_and_plan(*arguments):
+        with Session([node.client_address]) as other:
+            while pending:
+                other.execute(pending.pop())
+        return plan(*arguments)
+
+    monkeypatch.setattr(matching_rows, "searches_for", widen_and_plan)
+    root.execute(f"DELETE FROM {database}.d.v WHERE v = 0.1")
+    # The FLOAT that is nearest to 0.1 is greater than the DOUBLE.
+    assert "nothing was deleted" in root.warning
 
 
 def test_many_devices_are_read_in_several_queries(root, database, monkeypatch):

@@ -14,8 +14,9 @@ from iotdb_cluster.protocol.payloads.devices import decode_page, encode_page
 from iotdb_cluster.storage.timeseries.read import sparse_pages
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
+from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.schema import DataType
-from tests.storage.timeseries import turning_world, world
+from tests.storage.timeseries import scan_oracle, turning_world, world
 from tests.storage.timeseries.test_device_scan import EVER, expected_rows, pages_of
 from tests.storage.timeseries.test_sparse import wide_device, write_sparse
 from tests.storage.timeseries.timeseries_model import tablet
@@ -49,6 +50,21 @@ class ScannedWorld(turning_world.TurningWorld):
             )
             limits = PageLimits(random.choice([1, 30, 100, 10_000]), text_bytes=random.choice([50, 10_000]))
             assert expected_rows(self.model, scan) == scanned_rows(self.store, scan, limits), (scan, limits)
+        self.check_condition(scan, limits)
+
+    def check_condition(self, scan, limits):
+        rows = {}
+        for path, points in self.model.points.items():
+            device, name = split_series(path)
+            key = (name, self.store.schema.find(path).data_type) if points else None
+            for time, value in points.items():
+                rows.setdefault((device, time), {})[key] = value
+        condition = scan_oracle.with_random_clauses(self.random, scan, rows).condition
+        if condition:
+            scan = replace(scan, rows=RowChoice.ALL, condition=condition)
+            pages = list(pages_of(self.store, scan, limits))
+            assert all(isinstance(page.columns, SparseColumns) for _, page in pages if len(page.times))
+            scan_oracle.check_answer(scan, rows, [row for page in pages for row in scan_oracle.rows_in(*page)])
 
 
 @pytest.mark.slow

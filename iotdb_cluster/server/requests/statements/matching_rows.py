@@ -1,48 +1,48 @@
 """Finds the rows that fulfil the condition of a DELETE on values.
 
-It runs queries with ALIGN BY DEVICE, so the condition means just what it means in such a SELECT. A *target* is a series
-from which the statement deletes. A row *matches* if it fulfils the condition, and has a point of a target.
+A *target* is a series from which the statement deletes. A row *matches* if it fulfils the condition, and has a point of
+a target. The condition is bound as in a SELECT with ALIGN BY DEVICE, so it means the same. But the rows of that query
+would have a cell for each target. So they are read with scans, which can list only the points.
 """
 
+from collections import Counter
 from collections.abc import AsyncGenerator, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, aclosing, closing
+from contextlib import aclosing
 from functools import partial
-from itertools import chain, pairwise
+from itertools import chain
 from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.point_groups import counts_by_series
 from iotdb_cluster.columns.values import Times
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.functions.evaluation import needs_all_rows
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
-from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.plan.planner import QueryPlanner
 from iotdb_cluster.server.query.plan.query_doubts import doubts_about
 from iotdb_cluster.server.query.plan.scope_binder import has_aggregate
-from iotdb_cluster.server.query.rows import Rows
+from iotdb_cluster.server.query.plan.scopes import BoundQuery
 from iotdb_cluster.server.query.selection import KnownSeries
+from iotdb_cluster.server.requests.into.copied_points import scanned_rows
 from iotdb_cluster.server.requests.permissions import READ_TIMESERIES, Permissions
+from iotdb_cluster.server.requests.statements.row_searches import searches_for
 from iotdb_cluster.server.requests.statements.tag_conditions import check_is_no_path_tag
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, Time, paths_in
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.sql.statements import DeleteByValue
 from iotdb_cluster.sql.tree import Item, Query
-from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.messages.wording import plural
 from iotdb_cluster.types.paths import series_path, split_series
 from iotdb_cluster.types.patterns import ANY_NODES
 from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
 from iotdb_cluster.types.spans import Span
 
-_PAGE_ROWS = 100_000
-_PAGE_BYTES = 8 * MIB
 _SERIES_PER_QUERY = 10_000
-_TOTALS = (Function.COUNT, Function.MIN_TIME, Function.MAX_TIME)
 
 Targets = Mapping[str, tuple[str, ...]]
 """The measurements from which a statement deletes, by device."""
@@ -62,10 +62,7 @@ class TooManyRanges(RequestError):
 
 
 class MatchingRows:
-    """Reads the matching rows of one statement. All reads see at least what was acknowledged before the first one.
-
-    Use it with `closing`, which ends its readers on other nodes.
-    """
+    """Reads the matching rows of one statement. All reads see at least what was acknowledged before the first one."""
 
     def __init__(
         self, node: NodeParts, context: QueryContext, permissions: Permissions, statement: DeleteByValue
@@ -76,12 +73,8 @@ class MatchingRows:
         self._statement = statement
         self._names = paths_in(statement.condition)
         self._planner = QueryPlanner(node, context, CURRENT)
-        self._answers = ExitStack()
         self.doubts: dict[str, None] = {}
         """What is probably a mistake in the condition (see `query/doubts.py`), as far as it was bound to series."""
-
-    def close(self) -> None:
-        self._answers.close()
 
     async def targets(self) -> tuple[Targets, list[str]]:
         """Check the condition, and return the statement's targets and its patterns that match no series.
@@ -131,17 +124,18 @@ class MatchingRows:
 
     async def count(self, targets: Targets, span: Span) -> dict[str, DeviceMatches]:
         """Count the points that the statement would delete within a time range. Devices without any are left out."""
-        matches: dict[str, DeviceMatches] = {}
-        for devices, names in self._alike(targets):
-            items = [Call(function, (Path(name),), written=function) for name in names for function in _TOTALS]
-            async with aclosing(self._rows(devices, items, span, self._statement.condition)) as pieces:
-                async for device, row in pieces:
-                    cells = [column.present(row.times).values.tolist() for column in row.columns]
-                    counts, firsts, lasts = (list(chain(*cells[at :: len(_TOTALS)])) for at in range(len(_TOTALS)))
-                    if any(counts):
-                        series = sum(map(bool, counts))
-                        matches[device] = DeviceMatches(sum(counts), series, min(firsts), max(lasts))
-        return matches
+        points = Counter[tuple[str, str]]()
+        spans: dict[str, Span] = {}
+        async with aclosing(self._rows(targets, span, self._statement.condition)) as pages:
+            async for rows in pages:
+                points.update(counts_by_series(rows))
+                for device, times in _times_by_device(rows):
+                    spans[device] = spans[device][0] if device in spans else times.item(0), times.item(-1)
+        totals, series = Counter[str](), Counter[str]()
+        for (device, _), count in points.items():
+            totals[device] += count
+            series[device] += 1
+        return {device: DeviceMatches(totals[device], series[device], *own) for device, own in spans.items()}
 
     async def times(self, targets: Targets, span: Span, *, joins_rows: bool, max_count: int) -> list[DeletedTimes]:
         """Return the times of the matching rows within a time range, for each device that has some.
@@ -207,12 +201,10 @@ class MatchingRows:
         self, targets: Targets, span: Span, condition: Expression | None
     ) -> AsyncGenerator[tuple[str, Times]]:
         """Yield the ascending times of each device's rows that fulfil a condition and have a point of a target."""
-        for devices, names in self._alike(targets):
-            items = [Call("is not null", (Path(name),)) for name in names]
-            async with aclosing(self._rows(devices, items, span, condition)) as pieces:
-                async for device, rows in pieces:
-                    if len(times := rows.times[_is_any_true(rows)]):
-                        yield device, times
+        async with aclosing(self._rows(targets, span, condition)) as pages:
+            async for rows in pages:
+                for piece in _times_by_device(rows):
+                    yield piece
 
     def _alike(self, targets: Targets) -> Iterator[tuple[tuple[str, ...], tuple[str, ...]]]:
         """Yield the sets of devices that one query can read, each with the measurements that are their targets."""
@@ -224,45 +216,47 @@ class MatchingRows:
             for start in range(0, len(devices), count):
                 yield tuple(devices[start : start + count]), names
 
-    async def _rows(
-        self, devices: tuple[str, ...], items: Sequence[Expression], span: Span, condition: Expression | None
-    ) -> AsyncGenerator[tuple[str, Rows]]:
-        """Run a query with ALIGN BY DEVICE, and yield its rows in pieces that have one device each."""
+    async def _rows(self, targets: Targets, span: Span, condition: Expression | None) -> AsyncGenerator[DeviceRows]:
+        """Yield pages of the rows that fulfil a condition and have a point of a target, with only these points."""
+        for devices, names in self._alike(targets):
+            bound = await self._bound(devices, names, span, condition)
+            finder = self._planner.finder_for(bound)
+            for search in searches_for(bound, frozenset(names)):
+                async with aclosing(scanned_rows(finder, search.scan)) as pages:
+                    async for rows in pages:
+                        if len(matching := search.matching(rows, self._context)):
+                            yield matching
+                        self._context.begin_call()
+
+    async def _bound(
+        self, devices: tuple[str, ...], names: Sequence[str], span: Span, condition: Expression | None
+    ) -> BoundQuery:
+        """Bind a query with ALIGN BY DEVICE for some targets and a condition."""
+        # The series themselves could not share a column if their types differ between devices.
+        items = [Item(Call("is not null", (Path(name),))) for name in names]
         bounds = [
             Call(sign, (Time(), Constant(time, str(time)))) for sign, time in zip((">=", "<="), span, strict=True)
         ]
         where = Call("and", tuple(bounds) if condition is None else (*bounds, condition))
-        query = Query(tuple(map(Item, items)), devices, where, by_device=True)
         self._context.begin_call()
         require = partial(self._permissions.require, READ_TIMESERIES)
+        query = Query(tuple(items), devices, where, by_device=True)
         bound = await self._planner.bound(query, require=require, needs_all_series=True)
         self.doubts |= dict.fromkeys(doubts_about(bound))
-        by_label = {CURRENT.path_text(device).encode("utf-8", "surrogateescape"): device for device in devices}
-        answer = self._answers.enter_context(closing(self._planner.answer(bound)))
-        # Only the pages are closed here. To close their answer would also end the other reads on other nodes.
-        with closing(answer.pages[0]) as pages:
-            while len(rows := await pages.page(_PAGE_ROWS, _PAGE_BYTES)):
-                self._context.check()
-                labels = rows.columns[0].values
-                borders = np.flatnonzero(labels[1:] != labels[:-1]) + 1
-                for low, high in pairwise([0, *borders.tolist(), len(rows)]):
-                    yield by_label[labels[low]], rows.slice(low, high).select(range(1, len(rows.columns)))
-                self._context.begin_call()
+        return bound
 
 
-def _is_any_true(rows: Rows) -> Mask:
-    is_true = np.zeros(len(rows), np.bool_)
-    for column in rows.columns:
-        is_true |= column.values if column.valid is None else column.values & column.valid
-    return is_true
+def _times_by_device(rows: DeviceRows) -> Iterator[tuple[str, Times]]:
+    for place, device in enumerate(rows.devices):
+        yield device, rows.times[slice(*rows.bounds(place))]
 
 
 async def count_effect(
     node: NodeParts, context: QueryContext, permissions: Permissions, statement: DeleteByValue
 ) -> str:
     """Return the sentence by which EXPLAIN CHANGES tells how many points a DELETE on values would remove now."""
-    with closing(MatchingRows(node, context, permissions, statement)) as rows:
-        targets, _ = await rows.targets()
-        matches = (await rows.count(targets, (statement.points.first, statement.points.last))).values()
+    rows = MatchingRows(node, context, permissions, statement)
+    targets, _ = await rows.targets()
+    matches = (await rows.count(targets, (statement.points.first, statement.points.last))).values()
     points, series = sum(each.points for each in matches), sum(each.series for each in matches)
     return f"this deletes {points:,} {plural(points, 'point')} of {series:,} series"

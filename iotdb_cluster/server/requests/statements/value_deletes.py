@@ -12,7 +12,6 @@ All targets of a row lose their points by one entry, so a repeated statement fin
 """
 
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from contextlib import closing
 from functools import partial
 from itertools import groupby, islice
 
@@ -166,18 +165,17 @@ class ValueDelete:
         return {device: self._targets[device] for device in matches}
 
     async def _read[T](self, read: Callable[[MatchingRows], Awaitable[T]]) -> T:
-        """Run a read that sees everything acknowledged so far, and repeat it if its series move or are widened."""
+        """Run a read that sees everything acknowledged so far, and repeat it if its series move or change."""
         node, update = self._node, self._update
 
         async def attempt() -> T:
             context = self._new_context()
             context.has_begun = self._has_begun
             context.take_turns(node.context.admission, update.session.user)
-            with closing(MatchingRows(node, context, update.permissions, self._statement)) as rows:
-                try:
-                    return await read(rows)
-                except TypeChanged as change:
-                    raise SlotMoving(change.message) from change
+            try:
+                return await read(MatchingRows(node, context, update.permissions, self._statement))
+            except TypeChanged as change:
+                raise SlotMoving(change.message) from change
 
         return await node.group_client.retry_while_moving(attempt, node.context.write_deadline())
 

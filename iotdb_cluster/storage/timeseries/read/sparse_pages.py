@@ -5,6 +5,7 @@ a device in the request, and a time.
 
 How many points a part has is only known once it is decoded. So the chunks are read in the order in which they begin.
 Whenever too many points are held, the end of the page moves forward, and the points after it are dropped.
+A condition is tested last, when each row has all its points. So a page may have few rows although it has read many.
 """
 
 from dataclasses import replace
@@ -19,7 +20,7 @@ from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.columns.sparse import CELLS_PER_POINT, Cells, SparseColumns, concatenated_cells, is_sparse
 from iotdb_cluster.columns.values import TIME, Times, blank
 from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, LAST, Chunk, between
-from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, PageReader, Position
+from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, PageReader, Position, empty_page
 from iotdb_cluster.storage.timeseries.read.visible_points import VisiblePoints
 from iotdb_cluster.types.devices import RowChoice
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
@@ -44,8 +45,11 @@ def suits_sparse_page(pages: PageReader, parts: Positions) -> bool:
     This decodes nothing. A sparse chunk is assumed to have one point per row, and any other to be filled.
     """
     scan = pages.scan
-    wants_only_values = scan.rows is RowChoice.WITH_VALUES or (scan.rows is RowChoice.ALL and scan.measurements is None)
-    if not scan.takes_sparse_pages or scan.has_clauses or not wants_only_values or not len(parts):
+    if not scan.takes_sparse_pages or scan.limit is not None or scan.aggregation is not None or not len(parts):
+        return False
+    # The page learns of a row only from its points. A row that passes a condition has a value in a tested column.
+    reads_all_rows = scan.measurements is None or bool(scan.condition)
+    if not (scan.rows is RowChoice.WITH_VALUES or (scan.rows is RowChoice.ALL and reads_all_rows)):
         return False
     if pages.columns.widths[-1] < MANY_COLUMNS:
         return False
@@ -60,7 +64,10 @@ def suits_sparse_page(pages: PageReader, parts: Positions) -> bool:
 
 
 class _Piece(NamedTuple):
-    """The rows of one chunk that have a visible point. `devices` has the number of each row's device in the request."""
+    """Rows that have a visible point, such as those of one chunk.
+
+    `devices` has the number of each row's device in the request.
+    """
 
     devices: Positions
     times: Times
@@ -84,8 +91,13 @@ class _Piece(NamedTuple):
 
 
 def sparse_page(pages: PageReader, parts: Positions, limits: PageLimits) -> DevicePage:
-    """Return a page with the first rows of these row ranges that have a value. Its first row may exceed the limits."""
-    return _SparsePage(pages, parts, limits).read()
+    """Return a page with the first rows of these row ranges that have a value, and pass the scan's condition.
+
+    Its first row may exceed the limits.
+    """
+    if pages.columns.filter is not None:
+        parts = pages.columns.filter.candidates(pages.reader, parts)
+    return _SparsePage(pages, parts, limits).read() if len(parts) else empty_page(len(pages.scan.devices))
 
 
 class _SparsePage:
@@ -99,7 +111,8 @@ class _SparsePage:
         self._end = Position(max(fitting, alike), LEAST_TIME)
         """The position at which the next page begins, as far as is known."""
         self._parts = parts[devices < self._end.device]
-        self._points = VisiblePoints(pages.reader, pages.columns.key_set_of(devices[devices < self._end.device]))
+        self._chosen = pages.columns.key_set_of(devices[devices < self._end.device])
+        self._points = VisiblePoints(pages.reader, self._chosen.union(pages.columns.tested))
         self._pieces: list[_Piece] = []
         self._load = 0.0
         """The size of the pieces, in pages."""
@@ -181,7 +194,11 @@ class _SparsePage:
                 if (found := piece.columns.cells.get(data_type)) is not None:
                     parts.append(replace(found, rows=own[found.rows]))
             cells[data_type] = concatenated_cells(parts).in_order()
+        rows = _Piece(devices, times, SparseColumns(len(times), cells))
+        if (row_filter := self._pages.columns.filter) is not None:
+            rows = rows.where(row_filter.holds(rows.columns, len(times)))
+            rows = rows._replace(columns=rows.columns.only(self._chosen))
         end = self._end
         read, resume = (end.device, None) if end.time == LEAST_TIME else (end.device + 1, end.time)
-        counts = np.bincount(devices, minlength=read).astype(ENDS)
-        return DevicePage(counts, times, SparseColumns(len(times), cells), resume)
+        counts = np.bincount(rows.devices, minlength=read).astype(ENDS)
+        return DevicePage(counts, rows.times, rows.columns, resume)

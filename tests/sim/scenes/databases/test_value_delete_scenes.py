@@ -13,7 +13,8 @@ from iotdb_cluster.cluster.metagroup.losses import LossCause
 from iotdb_cluster.errors import ChangeRunning, NoLeader, OutcomeUnknown, RequestError
 from iotdb_cluster.protocol.payloads import pipes
 from iotdb_cluster.server.requests.continuous import run
-from iotdb_cluster.server.requests.statements import matching_rows, value_deletes
+from iotdb_cluster.server.requests.into import copied_points
+from iotdb_cluster.server.requests.statements import value_deletes
 from iotdb_cluster.server.requests.statements.executor import Statements
 from iotdb_cluster.server.requests.watches import DatabaseWatch
 from iotdb_cluster.storage.timeseries.watches import Watches
@@ -153,7 +154,7 @@ def test_a_statement_that_fails_midway_does_not_claim_to_have_had_no_effect(monk
 
 def test_consecutive_points_count_as_one_range_and_too_many_ranges_are_refused(monkeypatch):
     monkeypatch.setattr(value_deletes, "RANGES_MAX", 4)
-    monkeypatch.setattr(matching_rows, "_PAGE_ROWS", 7)
+    monkeypatch.setattr(copied_points, "PAGE_CELLS", 14)
     site = plant()
     site.put("pump.bar", [*range(51, 80), *range(81, 100), 200], BAD)
     site.put("pump.bar", [80, 100])
