@@ -12,7 +12,6 @@ from iotdb_cluster.cluster.metagroup.continuous.incomplete_ranges import MENDED_
 from iotdb_cluster.columns.time_lists import grouped
 from iotdb_cluster.errors import PathNotFound, RequestError, StorageGroupUnknown
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.lost_files import record_lost_files
 from iotdb_cluster.server.requests.regions import RegionPlan, to_regions
@@ -54,8 +53,7 @@ async def delete_times(node: NodeParts, database: str, deleted: Sequence[Deleted
 async def _mending_plans(node: NodeParts, database: str, deleted: Sequence[DeletedTimes]) -> list[tuple[Plan, str]]:
     """Return plain deletions, with their devices, for the longest ranges in which a series is known to lack points."""
     if node.cluster.ready_state().continuous_queries.readers_of(database):
-        context = QueryContext(0, node.context.clock, node.context.settings, CONSISTENCY_STRONG)
-        await record_lost_files(node, context, [database])
+        await record_lost_files(node, node.strong_reads(), [database])
     records = [each for each in node.cluster.ready_state().continuous_queries.incomplete if each.database == database]
     if not records:
         return []

@@ -11,7 +11,6 @@ from iotdb_cluster.cluster.metagroup.continuous.query import ContinuousQuery
 from iotdb_cluster.cluster.metagroup.pipes.pipe import Pipe
 from iotdb_cluster.cluster.metagroup.query_statements import statement_of
 from iotdb_cluster.protocol.payloads.renames import RenameResponse
-from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.lost_files import report_changes
 from iotdb_cluster.types.path_pairs import PathPair
@@ -22,7 +21,7 @@ from iotdb_cluster.types.spans import MarkedSpan, SpanKind, within
 async def report_all_changes(node: NodeParts, databases: Iterable[str]) -> None:
     """Bring all changes of these databases so far into the backlogs of this node's meta state."""
     deadline = node.context.write_deadline()
-    context = QueryContext(0, node.context.clock, node.context.settings, CONSISTENCY_STRONG)
+    context = node.strong_reads()
     for database in sorted(set(databases) & set(node.cluster.ready_state().databases)):
         report = partial(report_changes, node, context, database, deadline, starts_recording=False)
         await node.group_client.retry_while_moving(report, deadline)

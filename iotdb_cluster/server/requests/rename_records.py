@@ -10,7 +10,6 @@ from iotdb_cluster.cluster.metagroup.renames import (
     Renames,
     rename_payload,
 )
-from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.sql.rules import CURRENT, Rules
@@ -43,6 +42,5 @@ async def existing_series(node: NodeParts, patterns: Sequence[str], rules: Rules
     """Return the series that match some patterns, with all that were acknowledged so far."""
     if not patterns:
         return set()
-    context = QueryContext(0, node.context.clock, node.context.settings, CONSISTENCY_STRONG)
-    catalog = await CatalogReader(node, context).matching(patterns, rules)
+    catalog = await CatalogReader(node, node.strong_reads()).matching(patterns, rules)
     return {series.path for found in catalog.values() for series in found}

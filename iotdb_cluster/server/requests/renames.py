@@ -32,7 +32,6 @@ from iotdb_cluster.pending import gather
 from iotdb_cluster.protocol.payloads.plans import decode_plan
 from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest, RenameResponse
 from iotdb_cluster.protocol.payloads.schemas import decode_schemas, encode_schemas
-from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.audit import audited
@@ -95,7 +94,7 @@ class RenameStep:
         node, request = self._node, self._request
         match request.action:
             case RenameAction.LIST:
-                catalog = await CatalogReader(node, self._strong_reads()).named(request.paths)
+                catalog = await CatalogReader(node, node.strong_reads()).named(request.paths)
                 schemas = {series.path: series.schema for found in catalog.values() for series in found}
                 return RenameResponse(schemas=encode_schemas(schemas.values()))
             case RenameAction.WATCH:
@@ -138,9 +137,6 @@ class RenameStep:
         path = _decoded(data, ChangePropertiesPlan).path
         check_series(path)
         await self._writes.execute(PlanKind.CHANGE_PROPERTIES, path, data, self._node.context.write_deadline())
-
-    def _strong_reads(self) -> QueryContext:
-        return QueryContext(0, self._node.context.clock, self._node.context.settings, CONSISTENCY_STRONG)
 
     async def _begin(self) -> RenameResponse:
         node, request = self._node, self._request
