@@ -5,6 +5,7 @@ import itertools
 import pytest
 
 from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
+from iotdb_cluster.server.query.scan import devices
 from tests.apps.standard_sql.engine.rig import opened
 
 QUERIES = ["SELECT * FROM m", "SELECT sum(v) FROM m"]
@@ -27,6 +28,30 @@ def run_before_the_first_read(monkeypatch, change):
 def test_a_dropped_database_fails_the_query(database, monkeypatch, sql):
     database.execute("INSERT INTO $.m.a(time, v) VALUES (1, 1.5)")
     run_before_the_first_read(monkeypatch, lambda: database.execute("DROP DATABASE $"))
+    assert "incomplete" in database.error(sql).message
+
+
+@pytest.mark.parametrize(
+    "sql",
+    [
+        "SELECT * FROM m",
+        "SELECT v FROM m ORDER BY v DESC LIMIT 1",
+        "SELECT DISTINCT ON (device) v FROM m ORDER BY device, time DESC",
+        "SELECT device, time_bucket('1ms', time), sum(v) FROM m GROUP BY 1, 2",
+    ],
+)
+def test_a_series_that_is_deleted_between_two_pages_fails_the_query(database, monkeypatch, sql):
+    database.execute(*[f"INSERT INTO $.m.{name}(time, v) VALUES (1, 1.5), (2, 2.5)" for name in "abc"])
+    pending = ["DELETE TIMESERIES $.m.c.v"]
+    note_version = NodeReader._note_version
+
+    def after_page(*arguments):
+        note_version(*arguments)
+        while pending:
+            database.execute(pending.pop())
+
+    monkeypatch.setattr(devices, "PAGE_CELLS", 2)
+    monkeypatch.setattr(NodeReader, "_note_version", after_page)
     assert "incomplete" in database.error(sql).message
 
 
