@@ -135,6 +135,13 @@ def test_a_tested_series_that_is_widened_meanwhile_is_tested_by_its_new_type(nod
     assert "nothing was deleted" in root.warning
 
 
+def test_an_overflow_in_one_device_does_not_round_the_integers_of_another(root, database):
+    root.execute_batch([f"CREATE TIMESERIES {database}.{name}.v INT64" for name in "ab"])
+    root.insert_rows([(f"{database}.a", 1, ["v"], [2**63 - 1]), (f"{database}.b", 1, ["v"], [2**53])])
+    root.execute(f"DELETE FROM {database}.*.v WHERE v + 1 = {2**53}")
+    assert {"a.v@1", "b.v@1"} == points_of(root, database)
+
+
 def test_many_devices_are_read_in_several_queries(root, database, monkeypatch):
     monkeypatch.setattr(matching_rows, "_SERIES_PER_QUERY", 50)
     rows = [(f"{database}.`{n}`", time, ["a.b"], [float(time == n % 3)]) for n in range(100) for time in range(3)]

@@ -26,6 +26,7 @@ from iotdb_cluster.server.query.plan.planner import QueryPlanner
 from iotdb_cluster.server.query.plan.query_doubts import doubts_about
 from iotdb_cluster.server.query.plan.scope_binder import has_aggregate
 from iotdb_cluster.server.query.plan.scopes import BoundQuery
+from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.server.requests.into.copied_points import scanned_rows
 from iotdb_cluster.server.requests.permissions import READ_TIMESERIES, Permissions
@@ -36,6 +37,7 @@ from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.sql.statements import DeleteByValue
 from iotdb_cluster.sql.tree import Item, Query
+from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.messages.wording import plural
 from iotdb_cluster.types.paths import series_path, split_series
 from iotdb_cluster.types.patterns import ANY_NODES
@@ -219,17 +221,30 @@ class MatchingRows:
     async def _rows(self, targets: Targets, span: Span, condition: Expression | None) -> AsyncGenerator[DeviceRows]:
         """Yield pages of the rows that fulfil a condition and have a point of a target, with only these points."""
         for devices, names in self._alike(targets):
+            if condition is None:
+                # This is done for each page of matching rows, so it must not pay for binding all series.
+                scan = DeviceScan(devices, frozenset(names), *span, RowChoice.WITH_VALUES, takes_sparse_pages=True)
+                async with aclosing(self._pages(self._planner.catalog.finder, scan)) as pages:
+                    async for rows in pages:
+                        yield rows
+                continue
             bound = await self._bound(devices, names, span, condition)
             finder = self._planner.finder_for(bound)
             for search in searches_for(bound, frozenset(names)):
-                async with aclosing(scanned_rows(finder, search.scan)) as pages:
+                async with aclosing(self._pages(finder, search.scan)) as pages:
                     async for rows in pages:
                         if len(matching := search.matching(rows, self._context)):
                             yield matching
-                        self._context.begin_call()
+
+    async def _pages(self, finder: RouteFinder, scan: DeviceScan) -> AsyncGenerator[DeviceRows]:
+        """Yield the pages of a scan. Each has the time limit of a query."""
+        async with aclosing(scanned_rows(finder, scan)) as pages:
+            async for rows in pages:
+                yield rows
+                self._context.begin_call()
 
     async def _bound(
-        self, devices: tuple[str, ...], names: Sequence[str], span: Span, condition: Expression | None
+        self, devices: tuple[str, ...], names: Sequence[str], span: Span, condition: Expression
     ) -> BoundQuery:
         """Bind a query with ALIGN BY DEVICE for some targets and a condition."""
         # The series themselves could not share a column if their types differ between devices.
@@ -237,7 +252,7 @@ class MatchingRows:
         bounds = [
             Call(sign, (Time(), Constant(time, str(time)))) for sign, time in zip((">=", "<="), span, strict=True)
         ]
-        where = Call("and", tuple(bounds) if condition is None else (*bounds, condition))
+        where = Call("and", (*bounds, condition))
         self._context.begin_call()
         require = partial(self._permissions.require, READ_TIMESERIES)
         query = Query(tuple(items), devices, where, by_device=True)
