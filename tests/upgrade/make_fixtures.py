@@ -32,7 +32,7 @@ SCENARIOS = [
 Before format 9, the fourth node of `moving` has only begun to join, and has no data group yet.
 """
 
-FURTHER_FIXTURES = [(8, "four-installed-killed"), *((number, "one-ordered-killed") for number in (10, 11, 12, 13))]
+FURTHER_FIXTURES = [(8, "four-installed-killed"), *((number, "one-ordered-killed") for number in range(10, 15))]
 """`installed` is what `moving` is from format 9 on. It has a name of its own, because released fixtures stay.
 
 `ordered` is like `files`, with such short partitions that one database has tiles and bands.

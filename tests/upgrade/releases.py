@@ -33,13 +33,14 @@ COMMITS = {
     11: "5cfbe184",
     12: "7ee0386d",
     13: "6c27b37e",
+    14: "88c7828d",
 }
 """The last release of each format. A new format adds its commit, then runs `make_fixtures`.
 
 The fixtures of format 5 were written by 77369cbc, and those of format 6 by 6944b23d, shortly before these releases.
 Those of format 7 were written by 20ea58a2, those of format 8 by 43754b0d, and those of format 9 by 63dadede.
 Those of format 10 were written by 0e0cb158, those of format 11 by a153d924, and those of format 12 by 302dc929.
-Those of format 13 were written by 8faa9d0d.
+Those of format 13 were written by 8faa9d0d, and those of format 14 by 88c7828d.
 """
 
 RELEASE_0_3_0 = "1738ebf3"
