@@ -66,8 +66,10 @@ def write_fleet(session, db, random):
             session.insert_rows([(device, time, names, values) for time, values in own])
     session.execute(f"DELETE FROM {db}.m.h2.*.a WHERE time < {TIMES[9]}")
     session.execute(f"DELETE FROM {db}.m.h3.** WHERE time > {TIMES[2]}")
-    session.execute(f"CREATE TIMESERIES {db}.m.h2.odd.z(a) INT64 TAGS(hall=own)")
-    session.execute(f"INSERT INTO {db}.m.h2.odd(time, z) VALUES ({TIMES[9]}, 5)")
+    # Only a series whose path has no tags can have a `hall` of its own.
+    for device, tag in (("odd", "unit"), ("odd.below", "hall")):
+        session.execute(f"CREATE TIMESERIES {db}.m.h2.{device}.z(a) INT64 TAGS({tag}=own)")
+        session.execute(f"INSERT INTO {db}.m.h2.{device}(time, z) VALUES ({TIMES[9]}, 5)")
     session.execute(f"CREATE USER viewer_{db[5:]} '{PASSWORD}'")
     session.execute(f"GRANT READ_DATA ON {db}.m.h1.**, {devices[1]}.b, {devices[2]}.a TO USER viewer_{db[5:]}")
 

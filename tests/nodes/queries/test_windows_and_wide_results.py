@@ -40,6 +40,16 @@ def test_a_text_series_without_a_value_in_a_window(session, database, function):
     assert [[0, "a"], [4, "b"], [8, None]] == windows.rows
 
 
+@pytest.mark.parametrize(
+    ("functions", "expected"), [("last_value(a), first_value(b)", [None, 7]), ("min_time(b), max_time(a)", [5, None])]
+)
+def test_one_end_of_a_series_beside_the_other_end_of_a_silent_one(session, database, functions, expected):
+    write(session, f"{database}.d", DataType.INT64, {1: 1}, name="a")
+    do(session, "FLUSH")
+    write(session, f"{database}.e", DataType.INT64, {5: 7, 6: 8}, name="b")
+    assert [expected] == ask(session, f"SELECT {functions} FROM {database}.* WHERE time > 2").values
+
+
 def test_a_text_series_of_another_node_without_a_value_in_a_window(trio, new_name):
     with logged_in(trio[0]) as session:
         for group in spread_names(trio[0], new_name, 3):

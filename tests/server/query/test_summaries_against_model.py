@@ -22,7 +22,7 @@ from iotdb_cluster.types.schema import DataType
 from tests.server.query.test_scan_clauses import EVER, QueriedWorld, answer_of, rows_of
 from tests.storage.timeseries import test_bucket_moves, world
 from tests.storage.timeseries.aggregates import PLAIN, aggregated
-from tests.storage.timeseries.scan_oracle import OF_ROWS, OPERATORS, check_answer
+from tests.storage.timeseries.scan_oracle import OF_ROWS, OPERATORS, check_answer, scans_of_values
 from tests.storage.timeseries.test_device_scan import ScannedWorld
 from tests.storage.timeseries.timeseries_model import comparable, read_all, tablet
 from tests.storage.timeseries.world import DEVICES, NAMES, TIMES, World
@@ -84,7 +84,8 @@ class SummarizedWorld(ScannedWorld):
         for _ in range(4):
             scan = self.scan_for_summaries()
             limits = PageLimits(self.random.choice([20, 10_000, 10_000]), text_bytes=10_000)
-            check_answer(scan, rows, answer_of(self.store, scan, limits))
+            for each in (scan, *scans_of_values(scan)):
+                check_answer(each, rows, answer_of(self.store, each, limits))
 
     def check_values(self):
         for path, points in self.model.points.items():

@@ -3,6 +3,7 @@
 import math
 import operator
 from dataclasses import replace
+from itertools import cycle
 
 import numpy as np
 
@@ -76,6 +77,20 @@ def _random_aggregation(random, device_count, keys):
     return Aggregation(groups, tuple(partials), width, origin=random.choice([0, 0, 0, -5, 2**62 + 1]))
 
 
+def scans_of_values(scan):
+    """The forms in which IoTDB's SQL would ask for the series of an aggregation: only rows with their values count."""
+    partials = [each for each in scan.aggregation.partials if each.series] if scan.aggregation else []
+    if scan.condition or not partials:
+        return []
+    ends = (PartialFunction.MIN_TIME, PartialFunction.FIRST), (PartialFunction.MAX_TIME, PartialFunction.LAST)
+    keys = dict.fromkeys(each.series for each in partials)
+    of_both_ends = [Partial(function, key) for key, end in zip(keys, cycle(ends)) for function in end]
+    return [
+        replace(scan, rows=RowChoice.WITH_VALUES, aggregation=replace(scan.aggregation, partials=tuple(own)))
+        for own in (partials, of_both_ends)
+    ]
+
+
 def rows_in(devices, page):
     """The device, the time and the cells of each row of a page or block."""
     columns = [(key, each.values.tolist(), each.valid) for key, each in page.columns.items()]
@@ -143,12 +158,13 @@ def _check_aggregates(scan, passing, answer):
 
     expected = by_bin((*place, cells) for place, cells in passing.items())
     found = by_bin(answer)
-    assert sorted(expected) == sorted(found), scan
+    assert found.keys() <= expected.keys(), scan
+    assert scan.rows is RowChoice.WITH_VALUES or len(found) == len(expected), scan
     for place, rows in expected.items():
         for partial in aggregation.partials:
             key = partial.series
             points = [(time, cells.get(key)) for time, cells in rows if key is None or key in cells]
-            results = [cells for _, cells in found[place] if partial.column in cells]
+            results = [cells for _, cells in found.get(place, ()) if partial.column in cells]
             assert bool(points) == bool(results), (scan, place, partial)
             assert not points or _agrees(partial, points, results), (scan, place, partial, points, results)
 

@@ -511,9 +511,9 @@ class _PageAggregator:
         """Build the response page from the `GroupTable`s that have collected the partial aggregates.
 
         The rows of a group of devices are assigned to its first device. Each function has a table in one of the
-        `sources`.
+        `sources`. Each of these may know only the rows of its own columns.
         """
-        (places,) = (sources[0].get(ROW) or next(iter(sources[0].values()))).count.nonzero()
+        (places,) = sum([(each.get(ROW) or next(iter(each.values()))).count for each in sources]).nonzero()
         groups, numbers = bins.groups_and_windows(places)
         counts = np.bincount(self._group_starts[groups], minlength=extent.device_count).astype(ENDS)
         windows = extent.grid.windows
