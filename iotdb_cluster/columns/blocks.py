@@ -7,7 +7,7 @@ part. A *head* is the name, type and properties of a column.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import replace
 from functools import cached_property
@@ -202,6 +202,15 @@ def _sliced(columns: Mapping[ColumnKey, Column], low: int, high: int) -> Mapping
     if isinstance(columns, SparseColumns):
         return columns.slice(low, high)
     return {key: column.slice(low, high) for key, column in columns.items()}
+
+
+def common_names(stored: Collection[str], wanted: Collection[str]) -> list[str]:
+    """Return the names that are in both of two sets or mappings, at the cost of the smaller one.
+
+    The `&` of a mapping's keys and a frozenset always visits the latter, which may have the names of a whole database.
+    """
+    few, many = (stored, wanted) if len(stored) < len(wanted) else (wanted, stored)
+    return [name for name in few if name in many]
 
 
 def counts_of(ends: Ends) -> NDArray[np.int32]:

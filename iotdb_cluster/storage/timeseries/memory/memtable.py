@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows, NumberArrays
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows, NumberArrays, common_names
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.row_sizes import copied, has_texts
 from iotdb_cluster.columns.sparse import Cells, SparseColumns, cells_of, is_sparse
@@ -176,7 +176,7 @@ class WaitingRows(NamedTuple):
             return WaitingRows(tuple(rows), self.clean)
         narrowed: dict[int, tuple[RowShape, list[int]]] = {}
         for number, shape in {id(row[2]): row[2] for row in rows}.items():
-            if places := sorted([shape.places[name] for name in shape.places.keys() & measurements]):
+            if places := sorted([shape.places[name] for name in common_names(shape.places, measurements)]):
                 narrowed[number] = shape_of(tuple([shape.keys[place] for place in places])), places
         chosen = [
             (device, time, own[0], tuple([values[place] for place in own[1]]))

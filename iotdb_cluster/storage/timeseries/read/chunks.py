@@ -14,7 +14,7 @@ from typing import Literal, NamedTuple, Protocol
 
 import numpy as np
 
-from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
+from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows, common_names
 from iotdb_cluster.columns.compact_ints import CompactInts, LazyTimes
 from iotdb_cluster.columns.frames import Column, Mask, ranges
 from iotdb_cluster.columns.runs import Positions, RunStatistics
@@ -201,7 +201,7 @@ class FileSource:
         index = self.reader.index
         if index.doubled:
             return parts
-        places = [index.columns[name][0] - len(FIXED_COLUMNS) for name in index.columns.keys() & measurements]
+        places = [index.columns[name][0] - len(FIXED_COLUMNS) for name in common_names(index.columns, measurements)]
         fills = [0] * len(parts) if len(index.fills) == 1 else index.parts.fill[parts[:, NUMBER]].tolist()
         empty = {fill for fill in set(fills) if all(index.fills[fill][place] == Fill.NONE for place in places)}
         return parts[[fill not in empty for fill in fills]] if empty else parts
