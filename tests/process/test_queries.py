@@ -8,6 +8,7 @@ import pytest
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.server.query.scan.row_scan import SLICE_ROWS
 from tests.process.conftest import wait_for
 
 pytestmark = pytest.mark.process
@@ -84,7 +85,7 @@ def test_during_a_fail_over_no_query_gives_a_part(cluster_of):
     assert [] == askers[0].wrong + askers[1].wrong
 
 
-MANY_ROWS = 150_000  # more than come in one page from another node
+MANY_ROWS = SLICE_ROWS + 10_000  # more than come in one page from another node
 
 
 @pytest.mark.long
