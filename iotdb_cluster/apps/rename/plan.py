@@ -167,6 +167,10 @@ class RenamePlan:
         calls = self._calls
         return calls.matching([pattern]) | calls.series_of(calls.devices_below(pattern))
 
+    def find_raw_series(self) -> str | None:
+        """Return a raw series that the old path has now, even if it had none when this plan was made."""
+        return next((pair.old_path for move in self._moves for pair in self._pairs_of(move) if pair.old), None)
+
     def _raw_pairs(self) -> list[SeriesPair]:
         pairs = [pair for move in self._moves for pair in self._pairs_of(move)]
         if not (self.old_databases or any(pair.old for pair in pairs)):

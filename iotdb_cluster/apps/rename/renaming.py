@@ -237,7 +237,7 @@ class Renaming:
                 return
             stage = self.plan.stages[0]
             if not stage.query:
-                raise self._still_written(f"{current_path_text(stage.pairs[0].old_path)} was created again")
+                raise self._created_again(stage.pairs[0].old_path)
             if self.plan.refusals:
                 raise CommandRefused(f"the old results were not deleted: {self.plan.refusals[0]}")
             self._record.enter(self.plan)
@@ -256,6 +256,9 @@ class Renaming:
             tokens = {path: watches.enter_context(calls.watching_exclusively(path, own)) for path, own in roots.items()}
             if not stage.query:
                 self._stop_opposite_rename()
+            elif raw := plan.find_raw_series():
+                # The watch notices only later results. Moved without their points, these would outlast a DELETE.
+                raise self._created_again(raw)
             planned = {pair.old_path: pair.old for pair in stage.pairs}
             present = calls.series_below(*stage.roots)
             if changed := [path for path, schema in present.items() if schema != planned.get(path)]:
@@ -283,6 +286,9 @@ class Renaming:
         for database, roots in self.plan.new_roots.items():
             with self._calls.watching_exclusively(database, roots):
                 pass
+
+    def _created_again(self, series: str) -> StillWritten:
+        return self._still_written(f"{current_path_text(series)} was created again")
 
     def _still_written(self, cause: str) -> StillWritten:
         return StillWritten(

@@ -8,6 +8,7 @@ from unittest.mock import AsyncMock, patch
 import pytest
 
 from iotdb_cluster.apps.copying.watched_writes import WatchedWriter
+from iotdb_cluster.cli.rename_command import STILL_WRITTEN
 from iotdb_cluster.errors import NoLeader
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
@@ -126,6 +127,26 @@ def test_a_run_that_has_read_the_old_series_does_not_bring_their_results_back():
         resume_soon = partial(scene.scheduler.after, 1_000_000, lambda: resumed.resolve(None))
         scene.rename(OLD, NEW, before_call=at_call("DELETE", resume_soon))
         check_results(scene)
+
+
+def test_an_old_path_that_is_written_again_keeps_the_results_of_its_new_points():
+    """Under the new path alone, they would outlast a DELETE of these points."""
+    scene, new, calls = plant(FINE, "CREATE DATABASE root.moved", MOVED), "root.moved.new", []
+    time = scene.start + (MINUTES + 1) * COARSE_MS
+
+    def write_before_the_results_are_watched(call):
+        calls.append(call)
+        if call == "WATCH" and "DELETE" in calls and "written" not in calls:
+            calls.append("written")
+            scene.sql(f"INSERT INTO {OLD}(time, s) VALUES ({time}, -77)")
+            scene.come_to_rest()
+
+    status, output = run_rename(scene, OLD, new, before_call=write_before_the_results_are_watched)
+    assert (STILL_WRITTEN, True) == (status, "was created again" in output)
+    scene.sql(f"DELETE FROM {OLD}.s, {new}.s WHERE s = -77")
+    scene.rename(OLD, new)
+    scene.come_to_rest()
+    assert scene.sums("old", FINE_MS) == scene.points("root.m.new")
 
 
 def test_a_result_of_points_that_were_in_a_lost_file_stays():
