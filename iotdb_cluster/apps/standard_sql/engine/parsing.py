@@ -8,6 +8,7 @@ from math import inf
 
 import sqlglot
 from sqlglot import exp
+from sqlglot.parsers.postgres import PostgresParser
 from sqlglot.tokens import Token, TokenType  # type: ignore[attr-defined]
 
 from iotdb_cluster.apps.standard_sql.engine.column_names import name_columns
@@ -49,6 +50,20 @@ _UNPARSED_FUNCTIONS = frozenset(
 _PRECISION = [TokenType.L_PAREN, TokenType.NUMBER, TokenType.R_PAREN]
 _NO_TYPES = {TokenType.NULL, TokenType.UNION}
 _STRINGS = (TokenType.STRING, TokenType.BYTE_STRING, TokenType.HEREDOC_STRING, TokenType.UNICODE_STRING)
+
+
+class _Parser(PostgresParser):
+    """The parser for PostgreSQL's dialect, with DuckDB's joins and QUALIFY.
+
+    PostgreSQL would take their first words for aliases, so that `a ANTI JOIN b` became an inner join.
+    """
+
+    TABLE_ALIAS_TOKENS = PostgresParser.TABLE_ALIAS_TOKENS - {
+        TokenType.ANTI,
+        TokenType.ASOF,
+        TokenType.QUALIFY,
+        TokenType.SEMI,
+    }
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,7 +171,7 @@ def _query_of(text: str, most_bytes: float) -> Query:
             f"{int(most_bytes // _TOKEN_BYTES):,}: divide it into several queries",
         )
 
-    tree, *others = _POSTGRES.parser(max_nodes=_NODES_A_TOKEN * (100 + len(tokens))).parse(
+    tree, *others = _Parser(dialect=_POSTGRES, max_nodes=_NODES_A_TOKEN * (100 + len(tokens))).parse(
         _prepared(tokens, text), text
     )
     if others:
@@ -266,7 +281,7 @@ def _start_of_type(tokens: Sequence[Token]) -> int | None:
         end -= 3
     if end > 3 and [token.token_type for token in tokens[end - 3 : end]] == _PRECISION:
         end -= 3
-    return end - 1 if end and tokens[end - 1].token_type in _POSTGRES.parser_class.TYPE_TOKENS - _NO_TYPES else None
+    return end - 1 if end and tokens[end - 1].token_type in _Parser.TYPE_TOKENS - _NO_TYPES else None
 
 
 def _rename_position_calls(tokens: Sequence[Token]) -> None:

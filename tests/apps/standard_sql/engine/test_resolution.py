@@ -86,6 +86,8 @@ def test_an_alias_counts_only_where_postgresql_lets_it(hall, sql, rows):
         ("SELECT list_transform(ARRAY[1], t -> t + code) FROM alarm", [([8],)]),
         ("SELECT max(t) FROM oven UNION SELECT code AS c FROM alarm ORDER BY max(t), c", [(7,), (95,)]),
         ("SELECT id FROM oven SEMI JOIN alarm USING (id, time)", [("a",)]),
+        ("SELECT count(*) FROM alarm SEMI JOIN oven USING (id)", [(1,)]),
+        ("SELECT DISTINCT id FROM oven ANTI JOIN alarm USING (id) ORDER BY 1", [("b",), ("c",)]),
         ("SELECT col1, col0, column1 FROM (VALUES (1, 2))", [(2, 1, 1)]),
         ("SELECT a, v.col1 FROM (VALUES (1, 2)) v(a)", [(1, 2)]),
         ("SELECT col0 FROM (SELECT col0 FROM (SELECT * FROM (VALUES (1))) p) q", [(1,)]),
