@@ -513,7 +513,8 @@ class _PageAggregator:
         The rows of a group of devices are assigned to its first device. Each function has a table in one of the
         `sources`. Each of these may know only the rows of its own columns.
         """
-        (places,) = sum([(each.get(ROW) or next(iter(each.values()))).count for each in sources]).nonzero()
+        first, *others = [(each.get(ROW) or next(iter(each.values()))).count for each in sources]
+        (places,) = sum(others, first).nonzero()
         groups, numbers = bins.groups_and_windows(places)
         counts = np.bincount(self._group_starts[groups], minlength=extent.device_count).astype(ENDS)
         windows = extent.grid.windows

@@ -4,7 +4,7 @@ The rows of a query have a cell for every series. If each series has its own tim
 are thousands of empty cells for each point. A scan can leave them out.
 """
 
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 
 import numpy as np
 
@@ -67,7 +67,7 @@ class CopiedPoints:
             return None
         return cls(copies, {series.path: series.data_type for series in bound.series}, condition.spans)
 
-    async def pages(self, finder: RouteFinder) -> AsyncIterator[list[DeviceRows]]:
+    async def pages(self, finder: RouteFinder) -> AsyncGenerator[list[DeviceRows]]:
         """Yield the points a page at a time, under the names of their targets. Each `DeviceRows` has one device.
 
         Raises `TypeChanged` if a source was widened after the query had looked it up.
@@ -121,7 +121,7 @@ class CopiedPoints:
         return None
 
 
-async def scanned_rows(finder: RouteFinder, scan: DeviceScan) -> AsyncIterator[DeviceRows]:
+async def scanned_rows(finder: RouteFinder, scan: DeviceScan) -> AsyncGenerator[DeviceRows]:
     """Yield the rows of each page of a scan of sorted devices."""
     cursor = DeviceCursor(finder, scan, PAGE_CELLS)
     while cursor.has_more:
