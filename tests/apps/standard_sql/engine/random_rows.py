@@ -52,20 +52,24 @@ def load(random: Random, moments: list[datetime], database: Database, postgres: 
         database.session.tag_keys(f"root.{database.name}.{table}", ["line", "site"])
         fields = ", ".join(f"{name} {FIELDS[name][0]}" for name in sorted(FIELDS))
         time_ns = "time_ns bigint," if is_ns else ""
-        postgres.execute(f"CREATE TABLE {table} (time timestamptz, {time_ns} line text, site text, {fields})")
+        postgres.execute(
+            f"CREATE TABLE {table} (time timestamptz, {time_ns} line text, site text, {fields}, device text)"
+        )
         for number, (path, tags) in enumerate(devices.items()):
+            device = f"root.{database.name}.{path}"
             rows = _rows(random, moments, per_second, has_all_fields=number == 0)
             halves = [sorted(rows)[start::2] for start in (0, 1)]
             for times in halves:
                 names = {name for time in times for name in rows[time]}
                 columns = {name: pa.array([rows[time].get(name) for time in times], FIELDS[name][1]) for name in names}
-                database.session.insert_tablet(f"root.{database.name}.{path}", pa.table({"time": times, **columns}))
+                database.session.insert_tablet(device, pa.table({"time": times, **columns}))
                 if random.random() < 0.3:
                     database.execute("FLUSH")
             with postgres.cursor().copy(f"COPY {table} FROM STDIN") as copy:
                 for time, row in rows.items():
                     moment = EPOCH + timedelta(microseconds=time * 1_000_000 // per_second)
-                    copy.write_row([*([moment, time] if is_ns else [moment]), *tags, *map(row.get, sorted(FIELDS))])
+                    times_of_row = [moment, time] if is_ns else [moment]
+                    copy.write_row([*times_of_row, *tags, *map(row.get, sorted(FIELDS)), device.replace("`", "")])
 
     first = int(moments[0].timestamp())
     database.execute(
