@@ -13,7 +13,7 @@ from enum import StrEnum
 from typing import ClassVar
 
 from iotdb_cluster.sql.expressions import Constant, Expression
-from iotdb_cluster.sql.slips import BareTime
+from iotdb_cluster.sql.slips import NO_SLIPS, BareTime, Slips
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import TimeseriesSchema
 
@@ -260,8 +260,7 @@ class TimeFilter:
     """
 
     condition: Expression
-    doubts: tuple[str, ...] = field(default=(), repr=False, compare=False)
-    """A message for each slip that the text of the condition shows."""
+    slips: Slips = field(default=NO_SLIPS, repr=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

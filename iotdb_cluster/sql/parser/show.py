@@ -110,7 +110,7 @@ def _filter(reader: Reader, target: ShowTarget) -> SchemaFilter | TimeFilter | N
         condition = parse_expression(reader)
         if paths_in(condition):
             raise_semantic_error("WHERE of SHOW and COUNT cannot combine the time with other conditions")
-        return TimeFilter(condition, reader.take_slips(condition).doubts)
+        return TimeFilter(condition, reader.take_slips(condition))
     if reader.accept("TAGS", "("):
         subject = TAG + reader.text_or_name()
         reader.expect(")")

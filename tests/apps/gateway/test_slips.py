@@ -292,6 +292,22 @@ def test_a_doubtful_query_is_refused_except_for_the_libraries_of_iotdb(ways, pla
         assert "looks like seconds" in way.send(f"{plant.path}.d.v", int(WORDS["SECONDS"])), way
 
 
+@pytest.mark.parametrize("listing", ["SHOW DEVICES DB.{}", "COUNT DEVICES DB.{}", "SHOW TIMESERIES DB.{}.v"])
+def test_the_time_of_a_listing_is_judged_like_that_of_a_select(ways, plant, listing):
+    for way in ways.for_queries():
+        if way.entrance == "POST /grafana/v1/query/expression":
+            continue  # This route takes the parts of a SELECT.
+        for slip in [slip for slip in CONDITION_SLIPS if slip.text.startswith("time")]:
+            query = filled(f"{listing.format('d')} WHERE {slip.text}", plant.path)
+            if way.kind is not ClientKind.LIBRARY:
+                assert filled(slip.remedy) in refusal_of(way, query), (way, slip)
+            else:
+                assert filled(slip.remedy) in way.send(query) or way.variant == "for charts", (way, slip)
+    for condition in ORDINARY_IN_RECORDINGS:
+        assert 1 == len(list(ways.session.query(filled(f"{listing.format('rec')} WHERE {condition}", plant.path))))
+        assert ways.session.warning is None
+
+
 @pytest.mark.parametrize("form", QUERIES_WITH_A_DURATION)
 def test_a_capital_m_is_doubtful_in_each_duration_of_a_query(ways, plant, form):
     query = filled(form.format("120M"), plant.path)

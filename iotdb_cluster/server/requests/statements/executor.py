@@ -1,7 +1,7 @@
 """Executes the SQL statements of sessions: queries, and changes of data and accounts."""
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
@@ -48,7 +48,8 @@ from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.account_statements import AccountQuery
 from iotdb_cluster.sql.other_dialect import advice_on_dialect
 from iotdb_cluster.sql.parser.statements import parse
-from iotdb_cluster.sql.rules import CURRENT
+from iotdb_cluster.sql.rules import CURRENT, Rules
+from iotdb_cluster.sql.slips import Slips
 from iotdb_cluster.sql.tree import ExplainQuery, Query
 from iotdb_cluster.types.client_kinds import ClientKind
 from iotdb_cluster.types.dates.time_zones import zone_of
@@ -255,7 +256,10 @@ class Statements:
             warnings: Sequence[str] = ()
             if isinstance(statement.filter, sql.TimeFilter):
                 permissions.require(READ_TIMESERIES, statement.patterns)
-                warnings = warn_or_refuse(statement.filter.doubts, is_guarded=session.is_guarded)
+                below = ".*" if statement.target is sql.ShowTarget.DEVICES else ""
+                patterns = [pattern + below for pattern in statement.patterns]
+                doubts = await self._doubts_in(statement.filter.slips, patterns, session.rules, session)
+                warnings = warn_or_refuse(doubts, is_guarded=session.is_guarded)
             listing = SchemaListing(statement, self._node, context, session.rules, permissions.visible())
             listed = await listing.answer()
             return replace(listed, warnings=[*warnings, *listed.warnings]) if warnings else listed
@@ -285,9 +289,8 @@ class Statements:
         planner = QueryPlanner(self._node, context, session.rules)
         bound = await self._bound(statement, planner, session)
         query, warnings = bound.query, []
-        doubts = await self._slips_of(
-            statement.query if isinstance(statement, ExplainQuery) else statement, bound, session
-        )
+        slips = (statement.query if isinstance(statement, ExplainQuery) else statement).slips
+        doubts = await self._doubts_in(slips, _judged_paths(bound), CURRENT, session)
         if bound.unmatched and session.is_guarded:
             warnings += await UnmatchedPaths(self._node, session, planner.catalog, is_query=True).check(bound.unmatched)
         warnings += warn_or_refuse([*doubts, *doubts_about(bound)], is_guarded=session.is_guarded)
@@ -304,13 +307,12 @@ class Statements:
             answer = planner.answer(bound)
         return replace(answer, warnings=[*warnings, *answer.warnings]) if warnings else answer
 
-    async def _slips_of(self, query: Query, bound: BoundQuery, session: Session) -> Sequence[str]:
-        """Return the doubts about the conditions of a query as they were written."""
-        doubts, bare_times = query.slips
+    async def _doubts_in(self, slips: Slips, patterns: Iterable[str], rules: Rules, session: Session) -> Sequence[str]:
+        """Return the doubts about a query's conditions. The series of the patterns decide about its bare times."""
+        doubts, bare_times = slips
         if not bare_times or not (doubt := doubt_about_bare_times(self._node, session, bare_times)):
             return doubts
-        paths = [series.path for series in bound.series[:_JUDGED_SERIES_MAX]]
-        is_slip = await has_present_points(self._node, partial(self.new_context, session), paths, CURRENT)
+        is_slip = await has_present_points(self._node, partial(self.new_context, session), list(patterns), rules)
         return [*doubts, doubt] if is_slip else doubts
 
     async def _bound(self, statement: Query | ExplainQuery, planner: QueryPlanner, session: Session) -> BoundQuery:
@@ -417,6 +419,12 @@ def freshness_of(statement: sql.Statement) -> Freshness:
             return Freshness.OF_READS
         case _:
             return Freshness.LATEST
+
+
+def _judged_paths(bound: BoundQuery) -> Iterator[str]:
+    """Yield the series whose points decide about the bare times of a query. Most queries never ask for them."""
+    for series in bound.series[:_JUDGED_SERIES_MAX]:
+        yield series.path
 
 
 def _plans_change(statement: sql.Statement) -> bool:
