@@ -34,6 +34,7 @@ def refusal_of(read, text, **options):
         ("2019-11-05 21:30", 3, 90, "%m/%d/%y %I:%M %p", "month, day, year"),
         ("2021-04-08 23:30", 3, 15, "%y.%m.%d %H:%M", "year, month, day"),
         ("2010-04-08 23:30", 3, 15, "%y.%m.%d %H:%M", "year, month, day"),
+        ("2010-01-08 00:00", 24 * 14, 60, "%y.%m.%d %H:%M", "year, month, day"),
         ("2024-03-01 00:00", 24 * 7, 60, "%m.%d.%Y %H:%M", "month, day, year"),
         ("2024-01-01 00:00", 24 * 7, 60, "%d/%m/%Y %H:%M", "day, month, year"),
     ],
@@ -48,6 +49,16 @@ def test_a_weekend_without_rows_does_not_hide_the_order(read, monkeypatch):
     monkeypatch.setattr(csv_table, "PIECE_BYTES", 200)
     times = [*regular("2024-04-03", 12, 360, "%d/%m/%Y %H:%M"), *regular("2024-04-08", 12, 360, "%d/%m/%Y %H:%M")]
     assert [*steps("2024-04-03", 12, 360), *steps("2024-04-08", 12, 360)] == read(file_of(times)).times
+
+
+@pytest.mark.parametrize(("first", "count"), [(0, 12), (0, 13), (0, 24), (10, 4)])
+def test_typical_days_of_months_are_not_taken_for_the_first_days_of_january(read, first, count):
+    months = [(2023 + month // 12, month % 12 + 1) for month in range(first, first + count)]
+    text = file_of([f"01.{month:02}.{year} {hour:02}:00" for year, month in months for hour in range(24)])
+    if count == 12:
+        assert "--time-format dmy or --time-format mdy" in refusal_of(read, text)
+    else:
+        assert [time for year, month in months for time in steps(f"{year}-{month:02}-01", 24, 60)] == read(text).times
 
 
 OPEN_ORDERS = {

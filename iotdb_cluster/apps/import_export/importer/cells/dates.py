@@ -220,9 +220,14 @@ class _Reading:
         return len(self._minutes) > 1 and bool(np.diff(self._minutes // 60).max() <= 12)
 
     def is_one_day_per_month(self) -> bool:
-        """Tell whether the dates are the first days of twelve months, as in a table of each month's typical day."""
+        """Tell whether the dates are the first days of months, as in a table of each month's typical day.
+
+        In the other order, they are the first days of January. That is likelier for a few dates of a single year.
+        """
         days = np.unique(self._minutes // _DAY_MINUTES).astype("datetime64[D]")
-        return len(days) == 12 and bool((days == days.astype("datetime64[M]")).all())
+        months = days.astype("datetime64[M]")
+        years, months_of_year = (len(np.unique(part)) for part in np.divmod(months.astype(np.int64), 12))
+        return bool((days == months).all()) and months_of_year >= (2 if years > 1 else 12)
 
 
 def _orders(dates: dict[tuple[int, int, int], str]) -> list[str]:
