@@ -76,3 +76,13 @@ def test_both_kinds_of_sql_know_the_column_and_lines_continue_its_series(node, r
             assert [(2.5,)] == connection.execute("SELECT kw FROM machine WHERE asset = '2'").fetchall()
         assert 0 == run("import", "b.lp", "--prefix", "root.shop").exit_code
         assert [("1", 1.5), ("2", 6.5)] == sorted(map(tuple, session.query(by_tag)))
+
+
+@pytest.mark.slow
+def test_a_device_column_called_unit_is_no_unit_of_measurement(node, run):
+    command = "import", "a.csv", "--prefix", "root.station.engine", "--device-column", "unit"
+    for hour, value, exit_code in ((10, "20.5", 0), (11, "21.5 °C", 0), (12, "70.5 °F", 1)):
+        Path("a.csv").write_text(f"time,unit,temp\n2024-03-14 {hour}:00,A,{value}\n")
+        result = run(*command)
+        assert exit_code == result.exit_code, result.exception
+    assert "the series has '°C'" in str(result.exception)

@@ -171,7 +171,7 @@ def open_import(
     with temporary_directory("iotdb-import-") as directory:
         paths = CollectorPaths(session)
         job = ImportJob(
-            Path(directory), SeriesUnits(unit_session), InfluxTags(paths, options.prefix), DeviceTags(paths)
+            Path(directory), SeriesUnits(unit_session, paths), InfluxTags(paths, options.prefix), DeviceTags(paths)
         )
         spool = Spool(job.directory, unpacked_max_bytes, lambda done: on_progress(Progress(done, 0)))
         planner = _Planner(job, spool, paths, session, unit_session, on_progress, skip_bad=skip_bad)

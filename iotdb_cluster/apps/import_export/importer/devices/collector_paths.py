@@ -9,9 +9,10 @@ from collections.abc import Collection, Iterator, Sequence
 from iotdb_cluster.apps.line_protocol.parser import Head
 from iotdb_cluster.apps.line_protocol.paths import DEFAULT_POLICIES, DatabaseKeys
 from iotdb_cluster.client.internal_session import InternalSession
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys, TagKeys
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types.path_parts import POLICY_SIGN, plain_measurement
-from iotdb_cluster.types.paths import ROOT, check_device, name_of, node_of, series_path, stored_path
+from iotdb_cluster.types.paths import ROOT, check_device, name_of, node_of, nodes_of, series_path, stored_path
 
 
 class CollectorPaths:
@@ -25,6 +26,7 @@ class CollectorPaths:
         """Start from the tag keys that `session` reports. Without a session, the cluster counts as empty."""
         self._session = session
         self._owners: dict[str, dict[tuple[str, int], tuple[str, ...]]] = {}
+        self._stored_keys: dict[str, TagKeys] = {}
 
     def database_path(self, database: str, policy: str) -> str:
         """Return the path of the database that gets the lines of a retention policy.
@@ -45,6 +47,13 @@ class CollectorPaths:
         That is `keys`, which is then remembered, unless other keys of that number came first.
         """
         return self._owners_in(database).setdefault((path, len(keys)), keys)
+
+    def keys_of(self, device: str) -> tuple[str, ...]:
+        """Return the tag keys that the cluster has for the last levels of a device's path."""
+        database = ".".join(nodes_of(device)[:2])
+        if database not in self._stored_keys:
+            self._stored_keys[database] = TagKeys(tuple(sorted(self._stored_entries(database))))
+        return self._stored_keys[database].keys_of(device)
 
     def devices_of(self, database: str, head: Head) -> list[str]:
         """List the possible device paths for the measurement and tags of a line, the best one first."""
@@ -74,9 +83,12 @@ class CollectorPaths:
 
     def _owners_in(self, database: str) -> dict[tuple[str, int], tuple[str, ...]]:
         if database not in self._owners:
-            stored = self._session.claim_tag_keys(database, (), 0).found if self._session else None
-            self._owners[database] = {(each.path, len(each.keys)): tuple(each.keys) for each in stored or ()}
+            self._owners[database] = {(path, len(keys)): keys for path, keys in self._stored_entries(database)}
         return self._owners[database]
+
+    def _stored_entries(self, database: str) -> list[PathKeys]:
+        stored = self._session.claim_tag_keys(database, (), 0).found if self._session else None
+        return [(each.path, tuple(each.keys)) for each in stored or ()]
 
     def _stored_series(self, database: str, stems: Collection[str]) -> Iterator[str]:
         """Yield the stored series whose paths may conflict with those of the measurements named in `stems`."""

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from iotdb_cluster.apps.import_export.importer.cells.values import NO_UNIT
+from iotdb_cluster.apps.import_export.importer.devices.collector_paths import CollectorPaths
 from iotdb_cluster.apps.import_export.importer.layout import Layout, shown
 from iotdb_cluster.apps.import_export.importer.series.series_types import SeriesTypes, paths_to_list
 from iotdb_cluster.apps.import_export.importer.series.unit_names import are_different, are_same, bare_unit
@@ -13,7 +14,7 @@ from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import RequestError, RowsRefused, ValueRefused
 from iotdb_cluster.sql.names import current_path_text, path_text, quoted
 from iotdb_cluster.types.messages.wording import counted
-from iotdb_cluster.types.paths import stored_path
+from iotdb_cluster.types.paths import split_series, stored_path
 
 _NUMBERS = ("INT32", "INT64", "FLOAT", "DOUBLE")
 _STATEMENTS_OF_BATCH = 100
@@ -33,12 +34,13 @@ class SeriesUnits:
     mere spellings, which `--same-units` confirms.
     """
 
-    def __init__(self, session: InternalSession | None) -> None:
+    def __init__(self, session: InternalSession | None, paths: CollectorPaths) -> None:
         """Use `session` to look up and store units, but only if a file states one.
 
         It must be in the current dialect, because the 2020 dialect does not list attributes.
         """
         self._session = session
+        self._paths = paths
         self._new: dict[str, str] = {}
         """The units to store, for the series that have none in the cluster yet."""
 
@@ -95,10 +97,13 @@ class SeriesUnits:
             return found
         for above in paths_to_list(series):
             with self._session.query(f"SHOW TIMESERIES {current_path_text(above)}.**") as result:
-                path, *labels = map(result.columns.index, ("Timeseries", "Attributes", "Tags"))
+                path_at, *labels = map(result.columns.index, ("Timeseries", "Attributes", "Tags"))
                 for row in result:
-                    if unit := next(filter(None, (json.loads(row[at] or "{}").get("unit") for at in labels)), None):
-                        found[stored_path(row[path])] = unit
+                    attribute, tag = (json.loads(row[at] or "{}").get("unit") for at in labels)
+                    path = stored_path(row[path_at])
+                    # A tag that is a level of the path names the device, such as the unit A of a power station.
+                    if attribute or (tag and "unit" not in self._paths.keys_of(split_series(path)[0])):
+                        found[path] = attribute or tag
         return found
 
 
