@@ -12,6 +12,7 @@ import pyarrow.parquet as pq
 import pytest
 from typer.testing import CliRunner, Result
 
+from iotdb_cluster.apps.import_export.importer.layout import ImportOptions
 from iotdb_cluster.apps.import_export.importer.sources import csv_table
 from iotdb_cluster.cli import main
 from iotdb_cluster.examples import EXAMPLES
@@ -242,6 +243,16 @@ def test_another_run_with_resume_wants_the_same_options(run: Run) -> None:
     state = {"size": about.st_size, "modified_ns": about.st_mtime_ns, "options": "others"}
     Path("x.csv.import-state").write_text(json.dumps(state))
     assert "began with other options" in str(run("import", "x.csv", "--resume").exception)
+
+
+def test_resume_knows_the_options_of_the_previous_release_and_notices_keep_all() -> None:
+    saved = (
+        "ImportOptions(prefix='', member='', encoding='', form='', separator='', decimal='', skip_lines='', "
+        "header_line=0, names=(), skip_columns=(), time_columns=(), time_format='', time_zone='', start_time='', "
+        "year=0, device_columns=None, series_column='', types={}, no_value=(), keep_last=False, same_units=False, "
+        "guard=True)"
+    )
+    assert saved == ImportOptions().as_text() != ImportOptions(keep_all=True).as_text()
 
 
 def test_a_wrong_option_says_nothing_of_an_earlier_import(run: Run) -> None:

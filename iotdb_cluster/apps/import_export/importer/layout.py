@@ -70,17 +70,21 @@ class ImportOptions:
     no_value: Sequence[str] = ()
     keep_last: bool = False
     """If True, rows may overwrite each other, and the last value of each timestamp is stored."""
-    keep_all: bool = False
-    """If True, a row that would overwrite another one moves to the next free timestamp."""
     same_units: bool = False
     """If True, units that differ count as spellings of the same one, unless both are well known."""
     guard: bool = True
     """If True, remove the apostrophe that keeps a spreadsheet from running an exported string as a formula."""
-    # `--resume` compares the `repr` of the options, which must stay the same after an upgrade.
+    # `--resume` compares `as_text`, which must stay the same after an upgrade.
+    keep_all: bool = field(default=False, repr=False)
+    """If True, a row that would overwrite another one moves to the next free timestamp."""
     table: str = field(default="", repr=False)
     """The table without time that the file is stored as, such as `shop.machines`. Without it, the file has points."""
     replace: bool = field(default=False, repr=False)
     """If True, the file may replace an existing `table`."""
+
+    def as_text(self) -> str:
+        """Return a text that differs between any options with which the same files would give other points."""
+        return f"{self!r} keep_all" if self.keep_all else repr(self)
 
     def __post_init__(self) -> None:
         self.separator = _SEPARATOR_NAMES.get(self.separator, self.separator)

@@ -83,7 +83,7 @@ class StateFile:
             each.stat() for source in sources for each in (data_files_below(source) if source.is_dir() else [source])
         ]
         new = State(
-            sum(each.st_size for each in about), max((each.st_mtime_ns for each in about), default=0), repr(options)
+            sum(each.st_size for each in about), max((each.st_mtime_ns for each in about), default=0), options.as_text()
         )
         self.state = new
         if not resume or not exists(self.path):
