@@ -124,7 +124,7 @@ class Renames:
     last_revision: Annotated[int, 3] = 0
     """No two renames ever have the same revision."""
     deletions: Annotated[int, 4] = 0
-    """How often a rename has been about to delete old series.
+    """How often a rename has been about to delete old series, or has moved tables without time and views.
 
     It is raised after their last point was copied, and before the first one is deleted. So snapshots of several data
     groups miss no renamed point if it is the same before the first and after the last.

@@ -526,12 +526,15 @@ class MetaState:
         return replace(self, relations=self.relations.after_piece(change, index))
 
     def _after_rename(self, change: DatabaseRenamed, index: LogIndex) -> MetaState:
-        relations = self.relations
+        relations, renames = self.relations, self.renames
         if self.incarnation_of(change.database) == change.incarnation and relations.of(change.database).stored:
             if change.heir not in self.databases:
                 raise MetadataRefused(f"{change.heir} is not a database")
             relations = relations.after_move(change.database, change.heir, index)
-        return replace(self, relations=relations)._after_drop(Dropped(change.database, change.incarnation))
+            renames = replace(renames, deletions=renames.deletions + 1)
+        return replace(self, relations=relations, renames=renames)._after_drop(
+            Dropped(change.database, change.incarnation)
+        )
 
     def _after_query_step(self, change: ContinuousQueryStep) -> MetaState:
         match change:

@@ -9,6 +9,7 @@ import pytest
 
 from iotdb_cluster.apps.backup.archive import open_archive
 from iotdb_cluster.apps.backup.restores import Restorer
+from iotdb_cluster.apps.backup.sources import RunningCluster
 from iotdb_cluster.apps.copying.calls import state_of
 from iotdb_cluster.client.calls.relation_calls import RelationCalls
 from iotdb_cluster.errors import RequestError
@@ -148,6 +149,16 @@ def test_a_restore_brings_them_with_their_database(tmp_path):
     scene.calls.restore(tmp_path, "root.lists", "root.lists")
     scene.calls.restore(tmp_path, "root.raw", "root.copy")
     assert ({"machines": MACHINES}, WITH_REPORT) == (scene.content("root.lists"), scene.content("root.copy"))
+
+
+def test_a_backup_has_them_if_their_database_is_renamed_meanwhile(tmp_path):
+    scene = Shop()
+    scene.relations.store_table("root.lists", "machines", MACHINES)
+    source = RunningCluster(scene.calls, {})
+    scene.rename("root.lists", "root.master")
+    scene.calls.back_up(tmp_path, source)
+    scene.calls.restore(tmp_path, "root.master", "root.restored")
+    assert {"machines": MACHINES} == scene.content("root.restored")
 
 
 def test_a_table_without_room_does_not_hold_up_the_points_of_a_restore(tmp_path, monkeypatch):
