@@ -28,6 +28,7 @@ from iotdb_cluster.collisions.resolving import CLEAN, Resolution
 from iotdb_cluster.collisions.sent_values import RowWrite
 from iotdb_cluster.columns.mistaken_units import LEAST_SUSPECT
 from iotdb_cluster.columns.values import Times
+from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.dialect import SqlDialect
 from iotdb_cluster.types.messages.overwrites import moved_rows
 from iotdb_cluster.types.paths import stored_nodes
@@ -144,6 +145,12 @@ class Session(BaseSession):
     def _check_statements(self, statements: Sequence[str]) -> None:
         # With `keep_all`, the node compares each INSERT with the stored points.
         choices = self.write_choices
+        if choices.keep_all and not self.nodes_check_time_units and self._inserts_among(statements):
+            # Delete when the minimum format is 14.
+            raise ValueRefused(
+                "nothing was written, because an INSERT with keep_all needs release 0.14.0 on all nodes. Use "
+                "insert_rows, or finish the upgrade and open a new session"
+            )
         for insert in () if choices.keep_last or choices.keep_all else self._inserts_among(statements):
             self._latest.check_insert(insert)
 

@@ -195,6 +195,13 @@ def test_times_from_floating_point_seconds_get_their_millisecond(node, device, w
         assert [*range(20), 30] == [time - T for time, _ in session.query(f"SELECT v FROM {device}")]
 
 
+def test_a_time_that_is_rounded_up_stays_in_the_second_of_two_hours(node, device):
+    time = pd.Timestamp(year=2025, month=10, day=26, hour=2, minute=30, microsecond=999, nanosecond=900, fold=1)
+    with Session([node.client_address], time_zone="Europe/Berlin") as session:
+        session.insert_row(device, time, ["v"], [0.5])
+        assert [(1_761_442_200_001, 0.5)] == list(session.query(f"SELECT v FROM {device}"))
+
+
 DELETIONS = {
     "points": lambda s, d: s.execute(f"DELETE FROM {d}.v WHERE time <= {T}"),
     "series": lambda s, d: s.execute_batch([f"DELETE TIMESERIES {d}.v"]),
@@ -223,6 +230,25 @@ def test_keep_all_moves_the_row_of_a_call_and_says_so(node, device, method):
             WRITES[method](session, device, T, value, keep_all=True)
         assert "moved 1 row to free timestamps, by up to 2 ms" in session.warning
         assert [(T, 0.5), (T + 1, 1.5), (T + 2, 0.5)] == list(session.query(f"SELECT v FROM {device}"))
+
+
+@pytest.mark.parametrize("method", WRITES)
+def test_keep_all_keeps_a_value_that_newer_ones_have_followed(node, device, method):
+    with Session([node.client_address], keep_all=True) as session:
+        session.insert_tablet(device, {"time": [T, T + 5_000], "v": [0.5, 1.5]})
+        for _ in range(2):
+            WRITES[method](session, device, T, 2.5)
+        assert [(T, 0.5), (T + 1, 2.5), (T + 5_000, 1.5)] == list(session.query(f"SELECT v FROM {device}"))
+
+
+def test_keep_all_sees_the_points_of_a_series_that_is_granted_by_itself(node, device):
+    with Session([node.client_address]) as session:
+        session.insert_row(device, T + 1, ["v", "hidden"], [0.5, 0.5])
+        session.execute("CREATE USER of_one_series 'a long password'")
+        session.execute(f"GRANT READ_DATA, WRITE_DATA ON {device}.v TO USER of_one_series")
+    with Session([node.client_address], "of_one_series", "a long password", keep_all=True) as session:
+        session.execute(f"INSERT INTO {device}(time, v) VALUES ({T}, 1.5), ({T}, 2.5)")
+        assert [(T, 1.5), (T + 1, 0.5), (T + 2, 2.5)] == list(session.query(f"SELECT v FROM {device}"))
 
 
 def test_keep_all_covers_inserts_and_write_methods_together(node, device):

@@ -9,6 +9,7 @@ from urllib.request import Request, urlopen
 import pytest
 
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from tests.ports import unused_ports
 from tests.process.conftest import wait_for
@@ -76,6 +77,16 @@ def test_a_program_meets_the_guards_at_either_node(mixed, client, node):
     assert ["done"] * 3 == [outcomes.pop(name) for name in ("ordinary row", "elapsed time", "scan")]
     assert dict.fromkeys(outcomes, "iotdb_cluster") == outcomes
     assert [SECONDS * 1000] == times_of(machines[node], f"{database}.d")
+
+
+def test_keep_all_loses_no_value_at_an_old_node(mixed):
+    machine, device, time = mixed[1]["old"], "root.keep_all.d", SECONDS * 1000
+    with Session([machine.address], keep_all=True) as session:
+        session.insert_row(device, time, ["v"], [0.5])
+        with pytest.raises(ValueRefused, match="needs release 0.14.0 on all nodes. Use insert_rows"):
+            session.execute(f"INSERT INTO {device}(time, v) VALUES ({time}, 1.5)")
+        session.insert_rows([(device, time, ["v"], [1.5])])
+    assert [time, time + 1] == times_of(machine, device)
 
 
 @pytest.mark.parametrize("node", ["old", "new"])

@@ -64,7 +64,9 @@ def time_of_row(given: object, precision: Precision) -> object:
     if not isinstance(time, datetime) or type(time) is datetime or rest_of(time, precision) <= FLOAT_ERROR_REST_NS:
         return time
     moment = datetime.combine(time.date(), time.timetz())
-    return (moment.astimezone(UTC) if moment.tzinfo else moment) + timedelta(microseconds=1)
+    if moment.tzinfo:
+        return moment.astimezone(UTC) + timedelta(microseconds=1)
+    return (moment + timedelta(microseconds=1)).replace(fold=moment.fold)
 
 
 def rest_of(moment: datetime, precision: Precision) -> int:

@@ -18,6 +18,7 @@ from iotdb_cluster.collisions.latest_values import LatestValues
 from iotdb_cluster.collisions.resolving import CLEAN, Resolution, Rule, resolve_with
 from iotdb_cluster.collisions.sent_values import ListedWrite, RowsWrite, RowWrite
 from iotdb_cluster.collisions.stored_points import StoredPoints
+from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -82,7 +83,10 @@ class LatestWrites(LatestValues):
         self._unread_characters = 0
 
     def resolve_row(self, row: RowWrite, choices: WriteChoices, zone: tzinfo, precision: Precision) -> Resolution:
-        if choices.keep_last or not (self.has_unknown_moves or self.may_collide(row, replaces=not choices.keep_all)):
+        is_late = choices.keep_all and row.newest <= self.horizon(row.device)
+        if choices.keep_last or not (
+            is_late or self.has_unknown_moves or self.may_collide(row, replaces=not choices.keep_all)
+        ):
             return CLEAN
         return self._resolve(ListedWrite([row]), choices, zone, precision)
 
@@ -98,7 +102,7 @@ class LatestWrites(LatestValues):
         return self._resolve(CheckedWrite(rows, NO_ROWS), choices, zone, precision)
 
     def _resolve(self, write: RowsWrite, choices: WriteChoices, zone: tzinfo, precision: Precision) -> Resolution:
-        unsure = np.arange(len(write.times)) if self.has_unknown_moves else NO_ROWS
+        unsure = self._unsure_rows(write, choices)
         rule = Rule(precision, moves=choices.keep_all, replaces=not choices.keep_all, unsure=unsure)
         resolution = resolve_with(write, rule, self, self._fill)
         for row, name, rival_rest_ns, _ in resolution.refused:
@@ -108,6 +112,14 @@ class LatestWrites(LatestValues):
                 raise ValueRefused(cannot_move(place, precision))
             raise ValueRefused(collides_with_earlier_call(place, precision, write.rests_ns.item(row), rival_rest_ns))
         return resolution
+
+    def _unsure_rows(self, write: RowsWrite, choices: WriteChoices) -> Positions:
+        """Return the rows that may meet an earlier value of the session which the memory does not have."""
+        if self.has_unknown_moves:
+            return np.arange(len(write.times))
+        if choices.keep_all and write.oldest <= self.newest:
+            return self.are_within_horizons(write).nonzero()[0]
+        return NO_ROWS
 
     def note_stored(self, given: GivenRows, refused: Collection[int]) -> None:
         if write := given.latest(refused):

@@ -16,7 +16,7 @@ from iotdb_cluster.collisions.sent_values import NO_TIME, ListedWrite, RowWrite
 from iotdb_cluster.collisions.stored_points import StoredPoints
 from iotdb_cluster.columns.blocks import ENDS, DeviceRows
 from iotdb_cluster.errors import ValueRefused
-from iotdb_cluster.server.query.scan.devices import DeviceCursor
+from iotdb_cluster.server.query.scan.devices import DeviceCursor, ReadGrants
 from iotdb_cluster.server.requests.permissions import READ_TIMESERIES
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.sql.expressions import Constant
@@ -113,15 +113,20 @@ class InsertCollisions:
         finder = self._update.finder.finder
         await finder.sync_meta()
         permissions = self._update.permissions
-        may_read = None if permissions.is_unlimited else permissions.on_paths(READ_TIMESERIES)
+        grants = None if permissions.is_unlimited else ReadGrants(permissions.places(READ_TIMESERIES))
         for devices, names, first, last in stored.scans():
-            readable = list(filter(may_read, devices))
-            scan = DeviceScan(readable, frozenset(names), first, last, RowChoice.WITH_VALUES, takes_sparse_pages=True)
-            cursor = DeviceCursor(finder, scan)
-            while cursor.has_more:
-                positions, page = await cursor.next_page()
-                paths = tuple(map(readable.__getitem__, positions.tolist()))
-                stored.add_page(DeviceRows(paths, page.counts.cumsum(dtype=ENDS), page.times, page.columns))
+            alike: dict[frozenset[str], list[str]] = {}
+            for device in devices:
+                readable = None if grants is None else grants.of_device(device)
+                alike.setdefault(frozenset(names) if readable is None else readable & set(names), []).append(device)
+            alike.pop(frozenset(), None)
+            for wanted, own in alike.items():
+                scan = DeviceScan(own, wanted, first, last, RowChoice.WITH_VALUES, takes_sparse_pages=True)
+                cursor = DeviceCursor(finder, scan)
+                while cursor.has_more:
+                    positions, page = await cursor.next_page()
+                    paths = tuple(map(own.__getitem__, positions.tolist()))
+                    stored.add_page(DeviceRows(paths, page.counts.cumsum(dtype=ENDS), page.times, page.columns))
 
     def note_stored(self, outcomes: Sequence[Outcome]) -> None:
         """Remember the latest values of the statements that have succeeded, and report their moves."""
