@@ -9,7 +9,7 @@ from typing import Protocol
 import numpy as np
 
 from iotdb_cluster.apps.line_protocol.latest_lines import MEMORY_MAX_BYTES, moves_of, reason_of_refusal, rests_of
-from iotdb_cluster.apps.line_protocol.parser import PRECISIONS, Batch, head_of, parse
+from iotdb_cluster.apps.line_protocol.parser import PRECISIONS, Batch, head_of, parse, with_sorted_tags
 from iotdb_cluster.apps.line_protocol.values import add_reason
 from iotdb_cluster.apps.mqtt.mapping import Mapping
 from iotdb_cluster.apps.mqtt.message import Message
@@ -209,7 +209,9 @@ class Decoder:
                     times[row] = self._line_arrivals.next_time(series, int(arrivals[row]))
                     is_kept[row] = True
             if len(kept := np.flatnonzero(is_kept)):
-                rows = replace(rows, times=times).take(kept)
+                # Collisions are found by these texts, so all lines of a device must have the same one.
+                heads = {head: with_sorted_tags(head) for head in set(rows.devices)}
+                rows = replace(rows, devices=list(map(heads.__getitem__, rows.devices)), times=times).take(kept)
                 kept_positions = [positions[row] for row in kept.tolist()]
                 own = Batch(rows, kept_positions, {}, len(rows), rows.times * self._precision.unit_ns + rests_ns[kept])
                 rule = self._rule_for(messages, kept_positions, has_time[kept], has_time[kept])

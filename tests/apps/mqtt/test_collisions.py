@@ -56,6 +56,11 @@ def test_the_same_time_replaces_only_in_the_formats_that_say_so():
         assert points == points_after([form(1)], [form(2)]) == points_after([form(1), form(2)])
 
 
+def test_lines_collide_whatever_the_order_of_their_tags():
+    first, second = rb"m\,n,x=1\,y\=0,y=2 v=1 1700000000000100000", rb"m\,n,y=2,x=1\,y\=0 v=2 1700000000000200000"
+    assert {0: 1, 1: 2} == points_after([first], [second]) == points_after([first, second])
+
+
 def test_a_dry_run_shows_where_the_values_go():
     moved = THEN.replace(".000Z", ".001Z")
     expected = [f"root.p.hall.a.v {moved} DOUBLE 2.0", f"root.p.hall.a.v {THEN} DOUBLE 1.0"]
