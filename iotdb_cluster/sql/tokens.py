@@ -36,6 +36,7 @@ _SHARED = rf"""
     | (?P<unknown>     [{WORD}]++ | . )
     | (?P<end>         \Z )
 """
+_NUMBER_IN_PATH = re.compile(r"(?<=\.)[0-9]++(?:\.(?![^\W\d])|E[+-]?[0-9])", re.IGNORECASE)
 _SYNONYMS = {"==": "=", "<>": "!=", "&": "AND", "&&": "AND", "|": "OR", "||": "OR", "!": "NOT"}
 _CURLY_QUOTES = frozenset("\u2018\u2019\u201c\u201d")
 """Typographic quotes, which word processors, web pages and Chinese input methods put into statements."""
@@ -78,6 +79,15 @@ def with_single_quotes(text: str) -> str:
     quote = text[:1]
     is_string = len(text) > 2 and quote in "'\"" and text[-1] == quote
     return quote + text[1:-1].replace(quote * 2, quote) + quote if is_string else text
+
+
+def has_number_in_path(text: str, rules: Rules) -> bool:
+    """Tell whether a level of a path could also be read as the start of a decimal or a date, as in `root.a.7.*`.
+
+    Release 0.13.0 cannot parse such a path. Delete when the minimum format is 14.
+    """
+    starts = [start for kind, start, _ in pieces(text, rules) if kind in ("integer", "word")]
+    return any(_NUMBER_IN_PATH.match(text, start) for start in starts)
 
 
 def pieces(text: str, rules: Rules, start: int = 0) -> Iterator[tuple[str, int, int]]:

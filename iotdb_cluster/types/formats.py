@@ -102,6 +102,7 @@ class Feature(Enum):
     REFILLS_BY_SERIES = FORMAT_14, "losses of continuous queries that a merge withdraws series by series"
     DOUBTFUL_STEPS = FORMAT_14, "losses of continuous queries about the doubtful steps of counters"
     LOCAL_WINDOWS = FORMAT_14, "continuous queries with GROUP BY LOCAL TIME"
+    NUMBERS_IN_PATHS = FORMAT_14, "continuous queries with a number in a path that is not in backticks"
 
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format

@@ -50,6 +50,7 @@ from iotdb_cluster.sql.continuous import (
 from iotdb_cluster.sql.expressions import paths_in
 from iotdb_cluster.sql.local_clock import SETBACK_MAX_S
 from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.sql.tokens import has_number_in_path
 from iotdb_cluster.types.dates.clock_changes import COMPARED_S
 from iotdb_cluster.types.dates.datetimes import time_text
 from iotdb_cluster.types.dates.recorded_zones import newest_rules
@@ -197,6 +198,8 @@ async def add_query(node: NodeParts, query: ContinuousQuery, deadline: Deadline)
         state = node.cluster.ready_state()
         if statement_of(query, state.precision).schedule.local_clock is not None:
             state.require(Feature.LOCAL_WINDOWS)  # Each node parses the stored statement.
+        if has_number_in_path(query.statement, RULES):
+            state.require(Feature.NUMBERS_IN_PATHS)
         state.continuous_queries.check_new(query)
         step = ContinuousQueryAdded(query, state.continuous_queries.digest, _with_expired_results(state, query))
         try:

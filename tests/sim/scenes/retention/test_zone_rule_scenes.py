@@ -219,3 +219,19 @@ def test_a_cluster_of_the_previous_format_stores_no_local_windows():
         refusal = scene.attempt(local_query("local", "8h", scene.start), scene.nodes[0], new_session())
     assert "GROUP BY LOCAL TIME need release 0.14.0 on all nodes" in str(refusal)
     assert () == scene.queries.queries
+
+
+def test_a_cluster_of_the_previous_format_stores_no_query_with_a_path_that_its_nodes_cannot_parse():
+    with patch.object(SimNode, "newest_format", PropertyMock(return_value=MINIMUM_FORMAT)):
+        scene = ZoneScene()
+        scene.write("d", [scene.start])
+
+        def attempt(device):
+            body = f"SELECT sum(s) INTO root.sums.d(s) FROM root.raw.{device} WHERE s > 1.5e3 GROUP BY(1h)"
+            return scene.attempt(f"CREATE CQ sums BEGIN {body} END", scene.nodes[0], new_session())
+
+        for device in ("1.2", "10.0.0.1", "1e5", "7.`a`"):
+            assert "not in backticks need release 0.14.0 on all nodes" in str(attempt(device))
+        assert () == scene.queries.queries
+        attempt("`1`.`2`.7.a.8")
+        assert 1 == len(scene.queries.queries)
