@@ -24,6 +24,8 @@ class Constant:
 
     value: Value
     text: str
+    is_date: bool = field(default=False, kw_only=True, repr=False, compare=False)
+    """True for a timestamp that was written as a date, or with `now()`."""
 
 
 @value

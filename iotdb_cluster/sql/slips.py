@@ -5,6 +5,8 @@ time. So the times of a condition have types. A *date* is a timestamp literal or
 *bare number* is arithmetic on numbers alone, and has no unit.
 """
 
+import math
+import operator
 import re
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
@@ -25,6 +27,7 @@ from iotdb_cluster.sql.time_spans import ORDER_TESTS, integer_of
 
 _TESTS = ORDER_TESTS | {"like", "not like", "regexp", "not regexp", "is null", "is not null"}
 _ARITHMETIC = frozenset({"+", "-", "*", "/", "%", "negative"})
+_OPERATORS = {"+": operator.add, "-": operator.sub, "*": operator.mul}
 _CAPITAL_M = re.compile(r"(?<![0-9hH])([0-9]+)M(?![oOsS])")
 _MINUTES = re.compile(r"(?<![0-9h])([0-9]+)m(?![os])", re.IGNORECASE)
 """Both match minutes that may be meant as months. Those after hours, as in `1h30m`, cannot."""
@@ -88,7 +91,9 @@ def slips_in(dates: Dates, *expressions: Expression | None) -> Slips:
         numbers = [_number_beside_date(dates, subject, other) for other in compared]
         doubts += [_doubt_about_number(number) for number in numbers if number is not None]
         if Time in map(type, test.arguments):
-            bare_times += [time for each in test.arguments if _is_bare(dates, each) for time in _as_time(each)]
+            # Arithmetic makes a number of a date, too: `now() * 1000` is the present in another unit.
+            computed = [each for each in test.arguments if isinstance(each, Call) or _is_bare(dates, each)]
+            bare_times += [time for each in computed for time in _as_time(each)]
     return Slips(tuple(dict.fromkeys(doubts)), tuple(bare_times)) if doubts or bare_times else NO_SLIPS
 
 
@@ -141,15 +146,9 @@ def _number_beside_date(dates: Dates, left: Expression, right: Expression) -> Ex
     if not dates:
         return None
     terms = [*_terms(left), *_terms(right)]
-    if len(terms) == 2 or not any(_is_written_as_date(dates, term) for term in terms):
+    if len(terms) == 2 or not any(isinstance(term, Constant) and term.is_date for term in terms):
         return None
     return next((term for term in terms if _is_bare(dates, term) and integer_of(term) != 0), None)
-
-
-def _is_written_as_date(dates: Dates, term: Expression) -> bool:
-    """Tell a date from a number that only has the same value, as 0 has in a statement that names the start of 1970."""
-    is_date = isinstance(term, Constant) and type(term.value) is int and term.value in dates
-    return is_date and not text_of(term).lstrip("-").isdecimal()
 
 
 def _doubt_about_number(number: Expression) -> str:
@@ -166,9 +165,21 @@ def _as_time(number: Expression) -> list[BareTime]:
     text = text_of(number).replace(" ", "")
     if _DATE_IN_PARTS.fullmatch(text):
         return [BareTime(value or 0, text)]
-    if isinstance(number, Constant) and isinstance(number.value, float) and abs(number.value) < 2**63:
-        value = int(number.value)
+    if value is None and abs(decimal := _decimal_of(number)) < 2**63:
+        value = int(decimal)
     return [] if value is None else [BareTime(value)]
+
+
+def _decimal_of(number: Expression) -> float:
+    """Return the approximate result of arithmetic on constants, or NaN for any other expression."""
+    match number:
+        case Constant(int(value) | float(value)):
+            return float(value)
+        case Call("/", (dividend, divisor)):
+            return _decimal_of(dividend) / (_decimal_of(divisor) or math.nan)
+        case Call(name, (left, right)) if name in _OPERATORS:
+            return float(_OPERATORS[name](_decimal_of(left), _decimal_of(right)))
+    return math.nan
 
 
 # ---- minutes and months

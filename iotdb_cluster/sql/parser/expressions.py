@@ -82,7 +82,7 @@ def with_quoted_time(reader: Reader, constant: Constant) -> Constant:
         raise_semantic_error(f"{constant.text[:60]}: the time does not fit in 64 bits")
     reader.dates[time] = WrittenDate(time, literal=constant.value)
     reader.date_texts.append(constant.value)
-    return Constant(time, constant.text)
+    return Constant(time, constant.text, is_date=True)
 
 
 def _predicate(reader: Reader, test: str, left: Expression, negation: str) -> Expression:
@@ -266,9 +266,8 @@ def parse_constant(reader: Reader) -> Constant:
     if time is None:
         reader.refuse("a constant")
     # In 2020, the text of a constant is converted to the type of a series.
-    return Constant(
-        time, str(time) if reader.is_2020 else reader.source.text[token.start_pos : reader.peek(-1).end_pos]
-    )
+    text = str(time) if reader.is_2020 else reader.source.text[token.start_pos : reader.peek(-1).end_pos]
+    return Constant(time, text, is_date=True)
 
 
 def _number(reader: Reader, sign: str) -> Constant:

@@ -83,7 +83,7 @@ def value(reader: Reader) -> Constant | None:
     The constant's `text` keeps the quotes of a string, because the text is later converted to the type of a series."""
     time = reader.time_expression()
     if time is not None:
-        return Constant(time, str(time))
+        return Constant(time, str(time), is_date=True)
     token = reader.next
     if token.kind == "string":
         return Constant(reader.string(), token.text)

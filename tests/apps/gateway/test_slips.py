@@ -24,6 +24,7 @@ from iotdb_cluster.cli.subcommands import SUBCOMMANDS
 from iotdb_cluster.client import dbapi
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.wire import structs_v3
 from iotdb_cluster.protocol.wire.idl import MIRRORED
 from iotdb_cluster.types.client_kinds import ClientKind
@@ -78,6 +79,9 @@ CONDITION_SLIPS = [
     Slip("time > SECONDS", "such as MOMENT", "time > MOMENT", RECENT),
     Slip("v > 0 AND time > SECONDS.5", "such as MOMENT", "v > 0 AND time > MOMENT", RECENT),
     Slip("time < SECONDS000000000", "such as MOMENT", "time < MOMENT", OLD),
+    Slip("time < (now() - 7d) * 1000000", "looks like nanoseconds", "time < now() - 7d", OLD),
+    Slip("v > 0 AND time > (now() - 7d) / 1000", "looks like seconds", "v > 0 AND time > now() - 7d", RECENT),
+    Slip("v > 0 AND time > now() / 1000 - 7 * 86400", "looks like seconds", "v > 0 AND time > now() - 7d", RECENT),
     Slip("time BETWEEN SECONDS AND now()", "such as MOMENT", "time BETWEEN MOMENT AND now()", RECENT),
     Slip("v < 0 OR time > SECONDS", "such as MOMENT", "v < 0 OR time > MOMENT", RECENT),
     Slip("""v < 0 OR "st" <> 'ok'""", "write `st`", "v < 0 OR `st` <> 'ok'", ("2d",)),
@@ -107,6 +111,7 @@ ORDINARY_CONDITIONS = {
     "time BETWEEN now() - 180m AND now() - 60m": ("2h",),
     "time > SECONDS000": RECENT,
     "time > SECONDS * 1000 - 5": RECENT,
+    "v > 0 AND time > (now() - 7d) / 1000 * 1000": RECENT,
     "time > 1970-01-20T19:05:13.200": ALL,
     "time >= 1970-01-01T00:00:00+00:00 AND v + 1 > 0": ALL,
     'st != "ok"': ("2d",),
@@ -222,6 +227,13 @@ def test_no_way_in_lets_a_slip_delete_a_point(ways, plant):
     for way in ways.for_deletions():
         for number in ("SECONDS", "SECONDS000000000", "DIGITS"):
             assert "nothing was deleted" in refusal_of(way, f"{plant.path}.d.v", int(filled(number))), way
+    assert ALL == plant.points()
+
+
+@pytest.mark.parametrize("slip", CONDITION_SLIPS + DELETE_SLIPS, ids=lambda slip: slip.text)
+def test_the_2020_dialect_lets_no_slip_delete_a_point(ways, plant, slip):
+    with pytest.raises(RequestError):
+        ways.session_2020.execute(filled(f"DELETE FROM DB.d.v WHERE {slip.text}", plant.path))
     assert ALL == plant.points()
 
 

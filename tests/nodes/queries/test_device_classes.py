@@ -10,6 +10,7 @@ from random import Random
 import numpy as np
 import pytest
 
+from iotdb_cluster import Session
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.query.aggregate import weighted
@@ -220,6 +221,14 @@ def test_only_samples_are_bound_and_no_series_is_read_by_itself(line, statement,
     monkeypatch.delattr(row_scan, "RowPlan")
     assert row_count == len(rows(session, statement.format(db)))
     assert series_count == len(series)
+
+
+def test_a_time_in_seconds_is_judged_by_more_devices_than_the_sample(node, line):
+    _, db = line
+    with Session([node.client_address]) as session:
+        session.insert_row(f"{db}.d100", 1_710_313_200_000, ["a"], [1])
+        with pytest.raises(RequestError, match="looks like seconds"):
+            session.query(f"SELECT a FROM {db}.* WHERE time > 1710313200 ALIGN BY DEVICE")
 
 
 def test_a_repeated_statement_sees_each_change_of_the_schema(line):

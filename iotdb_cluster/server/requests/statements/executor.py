@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
+from itertools import islice
 from typing import NamedTuple
 
 import structlog
@@ -53,6 +54,7 @@ from iotdb_cluster.sql.slips import Slips
 from iotdb_cluster.sql.tree import ExplainQuery, Query
 from iotdb_cluster.types.client_kinds import ClientKind
 from iotdb_cluster.types.dates.time_zones import zone_of
+from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.schema import DataType
 
 log = structlog.get_logger()
@@ -423,8 +425,8 @@ def freshness_of(statement: sql.Statement) -> Freshness:
 
 def _judged_paths(bound: BoundQuery) -> Iterator[str]:
     """Yield the series whose points decide about the bare times of a query. Most queries never ask for them."""
-    for series in bound.series[:_JUDGED_SERIES_MAX]:
-        yield series.path
+    paths = (series_path(device, name) for device, names in bound.measurements_by_device().items() for name in names)
+    yield from islice(paths, _JUDGED_SERIES_MAX)
 
 
 def _plans_change(statement: sql.Statement) -> bool:
