@@ -93,6 +93,17 @@ def test_group_by_level_tests_each_of_many_devices(current, condition):
         assert expected == sorted(counts)
 
 
+def test_group_by_level_shares_a_full_path_among_all_devices(current):
+    assert [(3,)] == list(current.query("SELECT count(t) FROM root.w.** WHERE root.w.grid.is_on GROUP BY LEVEL=1"))
+    assert [(1,)] == list(current.query("SELECT count(t) FROM root.w.** WHERE door GROUP BY LEVEL=1"))
+
+
+def test_windows_of_a_field_that_the_device_lacks_are_no_error(node):
+    query = "SELECT __endTime, count(door) FROM root.w.oven.north.a GROUP BY ([0, 10), 5ms)"
+    with InternalSession([node.client_address]) as unguarded:
+        assert not any(row[2:] for row in unguarded.query(query))
+
+
 def test_windows_of_tags_have_the_readings_of_each_device(session):
     rows = session.query("SELECT max_value(t) FROM root.w.oven.*.* WHERE t > -100 GROUP BY ([0, 20), 10ms), TAGS(hall)")
     assert [(0, "north", 90), (0, "south", 95), (10, "north", 32), (10, "south", 42)] == sorted(rows)
@@ -126,6 +137,10 @@ def test_groups_of_rows_cannot_test_each_device(current):
         (f"SELECT max_by(t, u) FROM {OVENS}", r"max_by\(t, u\) combines.* add ALIGN BY DEVICE"),
         (f"SELECT max(t) INTO root.peaks.::(${{5}}) FROM {OVENS} WHERE t > -100", "t in WHERE stands for several"),
         ("SELECT time FROM root.w.oven.north.a WHERE t > 80", "a query of only the time has no rows"),
+        ("SELECT time + 1 FROM root.w.oven.north.a", "a query of only the time has no rows"),
+        ("SELECT count(time) FROM root.w.oven.north.a", r"use count_time\(\*\)"),
+        ("SELECT max_value(time) FROM root.w.oven.north.a WHERE time > 5", "min_time and max_time"),
+        ("SELECT count(t) FROM root.w.** WHERE is_on GROUP BY LEVEL=1", "for all, write root.w.grid.is_on"),
     ],
 )
 def test_a_surprising_result_of_iotdb_is_refused_or_has_a_warning(node, current, statement, warning):

@@ -69,7 +69,10 @@ from iotdb_cluster.types.schema import TAG, DataType, LogicalType
 DEVICE = "Device"
 _NO_TAG = "NULL"
 _ONE_NODE = "ALIGN BY DEVICE: the suffix paths can only be measurement or one-level wildcard"
-_ONLY_TIME = "a query of only the time has no rows: select a measurement, and each row has its time"
+_ONLY_TIME = (
+    "a query of only the time has no rows: select a measurement, and each row has its time. For aggregates of the "
+    "times, use count_time(*), or min_time and max_time of a measurement"
+)
 _TAGS_WITH_ROW_GROUPS = (
     "GROUP BY TAGS tests and pairs the series of each device by itself, but SESSION, VARIATION, CONDITION and COUNT "
     "group the rows of all devices together: use windows of time, or ALIGN BY DEVICE"
@@ -263,7 +266,8 @@ class _QueryBinder(ScopeBinder):
             bound = self.by_tags(has_samples=has_samples)
         else:
             bound = self.by_time(has_samples=has_samples)
-        if not self._items:
+        parts = {type(part) for item in self.query.items for part in parts_of(item.expression)}
+        if Time in parts and Path not in parts:
             self.warnings[_ONLY_TIME] = None
         # The clients of IoTDB 0.10 get the responses of that release, which has no warnings.
         return bound if self.rules.is_strict else replace(bound, warnings=tuple(self.warnings))
@@ -304,11 +308,26 @@ class _QueryBinder(ScopeBinder):
             return None
         tested = self._condition_series(self._items)
         if len(tested.devices) == 1 and not has_samples:
-            return self.scope((), outputs, self.levels, partial(tested.of_device, min(tested.devices)))
-        group = self.scope((), outputs, self.levels, None)
-        has_single_paths = all(len(merged_in(call)) == 1 for call in group.aggregates)
-        is_divisible = has_single_paths and isinstance(self.query.grouping, TimeGroups | None)
-        return self._with_devices(group, tested) if is_divisible else None
+            scope = self.scope((), outputs, self.levels, partial(tested.of_device, min(tested.devices)))
+        else:
+            group = self.scope((), outputs, self.levels, None)
+            has_single_paths = all(len(merged_in(call)) == 1 for call in group.aggregates)
+            if not (has_single_paths and isinstance(self.query.grouping, TimeGroups | None)):
+                return None
+            scope = self._with_devices(group, tested)
+        self._warn_of_foreign_series(tested)
+        return scope
+
+    def _warn_of_foreign_series(self, tested: ConditionSeries) -> None:
+        """Note a doubt if a name in WHERE matches a single series, but stands for null in every selected device."""
+        for path in paths_in(self.query.where):
+            found = self.matches(path)
+            if len(found) == 1 and not any(tested.of_device(device, Path(path)) for device in tested.devices):
+                doubt = (
+                    f"GROUP BY LEVEL tests each device by itself, and none of the selected ones has "
+                    f"{self._path_text(path)}: to test one series for all, write {self._path_text(found[0].path)}"
+                )
+                self.warnings[doubt] = None
 
     def _check_reads(self, columns: int) -> None:
         compared = len({series.path for path in paths_in(self.query.where) for series in self.matches(path)})

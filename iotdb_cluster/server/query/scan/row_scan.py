@@ -137,7 +137,7 @@ class _RowScan:
         """Return a time before which no unread row meets the condition, or None if none does."""
         plan = self._plan
         at = bisect_left(plan.spans, self._next_time, key=itemgetter(1))
-        if at == len(plan.spans):
+        if at == len(plan.spans) or not plan.scans:
             return None
         first = max(self._next_time, plan.spans[at][0])
         for scans in () if plan.tests_while_reading else plan.searches:
