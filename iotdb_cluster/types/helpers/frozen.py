@@ -1,10 +1,10 @@
 """A decorator for small immutable classes of which many are created for each row."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import dataclass_transform
 
 
-@dataclass_transform(frozen_default=True, order_default=False)
+@dataclass_transform(frozen_default=True, order_default=False, field_specifiers=(field,))
 def value[T](cls: type[T]) -> type[T]:
     """Make a class a hashable dataclass with slots, which only the type checker treats as frozen.
 
