@@ -12,7 +12,7 @@ from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.parsing import tree_as_written
 from iotdb_cluster.apps.standard_sql.engine.relations import visible_ctes
-from iotdb_cluster.apps.standard_sql.engine.resolution.from_clause import IS_VIEW
+from iotdb_cluster.apps.standard_sql.engine.resolution.namespaces import VIEW_SCHEMA
 from iotdb_cluster.apps.standard_sql.engine.resolution.with_names import meant_cte
 from iotdb_cluster.apps.standard_sql.engine.schemas import Listed
 from iotdb_cluster.apps.standard_sql.engine.stored_tables import View
@@ -77,7 +77,7 @@ class ViewExpansion:
             return
         alias = node.args.get("alias") or exp.TableAlias(this=node.this)
         subquery = exp.Subquery(this=self._query_of(found), alias=alias)
-        subquery.meta[IS_VIEW] = True
+        subquery.meta[VIEW_SCHEMA] = found.schema_name
         for key, clause in list(node.args.items()):
             if clause and key in ("joins", "pivots", "sample", "laterals"):
                 subquery.set(key, clause)
@@ -167,17 +167,22 @@ def text_to_store(
             return None  # The name is that of a WITH query.
 
     edits: list[tuple[int, int, str]] = []
+    foreign: set[str] = set()
     for node in _named(tree):
         if is_in_catalog(node) or meant_cte(node, find_or_none) is not None:
             continue
         found_in = find(node).schema_name
         name_at = node.this.meta["start"]
+        if found_in != schema and not node.alias:
+            foreign.add(node.name.lower())
         if not node.db and found_in != schema:
             edits.append((name_at, name_at, f"{_quoted(found_in)}."))
         elif node.db and found_in == schema and not _needs_schema(node, is_in_catalog):
             edits.append((_start_of(node), name_at, ""))
+    # A column keeps its schema if another relation has the name of its table.
+    taken = {alias.name.lower() for alias in find_all(tree, exp.TableAlias)} | foreign
     for column in find_all(tree, exp.Column):
-        if column.db.lower() == schema.lower():
+        if column.db.lower() == schema.lower() and column.table.lower() not in taken:
             edits.append((_start_of(column), column.args["table"].meta["start"], ""))
     for start, end, text in sorted(set(edits), reverse=True):
         query = query[:start] + text + query[end:]

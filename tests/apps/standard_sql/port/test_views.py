@@ -349,3 +349,21 @@ def test_a_repeated_query_of_a_view_is_planned_once_until_the_view_changes(shop,
     assert -30 == peak(3)
     shop.run("ROLLBACK")
     assert 30 == peak(3)
+
+
+@pytest.mark.parametrize("name", ["machines", "report"])
+def test_a_schema_tells_tables_and_views_of_one_name_apart_also_in_a_view(shop, name):
+    shop.session.relations.store_table(f"{shop.path}_old", "machines", MACHINES.slice(0, 2))
+    try:
+        shop.run("CREATE VIEW report AS SELECT id FROM machines")
+        shop.run("CREATE VIEW @_old.report AS SELECT id FROM @_old.machines")
+        new, old = f"@.{name}", f"@_old.{name}"
+        for query in (
+            f"SELECT id FROM {new} WHERE NOT EXISTS (SELECT 1 FROM {old} WHERE {old}.id = {new}.id)",
+            f"SELECT {new}.id FROM {new} LEFT JOIN {old} ON {old}.id = {new}.id WHERE {old}.id IS NULL",
+        ):
+            shop.run(f"CREATE OR REPLACE VIEW added AS {query}")
+            assert [(3,)] == shop.run(query) == shop.run("SELECT * FROM added")
+        assert "missing FROM-clause entry" in shop.error(f"SELECT renamed.{name}.id FROM {new}")
+    finally:
+        shop.session.execute(f"DROP DATABASE {shop.path}_old")

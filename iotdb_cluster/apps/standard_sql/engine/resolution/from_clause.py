@@ -18,7 +18,13 @@ from iotdb_cluster.apps.standard_sql.engine.resolution.named_columns import (
     columns_of_schema,
     with_unique_keys,
 )
-from iotdb_cluster.apps.standard_sql.engine.resolution.namespaces import NO_NAMES, Namespace, Relation, side_by_side
+from iotdb_cluster.apps.standard_sql.engine.resolution.namespaces import (
+    NO_NAMES,
+    VIEW_SCHEMA,
+    Namespace,
+    Relation,
+    side_by_side,
+)
 from iotdb_cluster.apps.standard_sql.engine.resolution.references import resolve_expression
 from iotdb_cluster.apps.standard_sql.engine.resolution.scopes import Resolution, Scope
 from iotdb_cluster.apps.standard_sql.engine.resolution.using import join_by_names
@@ -26,9 +32,6 @@ from iotdb_cluster.apps.standard_sql.engine.schemas import UserTable
 from iotdb_cluster.apps.standard_sql.engine.tables import Table
 from iotdb_cluster.apps.standard_sql.engine.templates import identifier
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
-
-IS_VIEW = "is_view"
-"""The key in the metadata of a subquery that stands for a view. It sees no names of the query around it."""
 
 
 class FromClause:
@@ -117,7 +120,7 @@ class FromClause:
                 if argument.arg_key not in ("alias", "offset", "joins"):
                     resolve_expression(argument, Scope(earlier, self._outer), self._resolution)
             return _columns_of_function(node, function, name)
-        if node.meta_get(IS_VIEW):
+        if node.meta_get(VIEW_SCHEMA):
             scope = Scope(NO_NAMES, None)
         elif isinstance(node, exp.Lateral):
             scope = Scope(earlier, self._outer)

@@ -22,6 +22,9 @@ The remaining operands are there only to give the result the common type of both
 Origin = tuple[str, str]
 """A column in the resolved tree: the alias of its relation, and its unique name in that relation."""
 
+VIEW_SCHEMA = "view_schema"
+"""The key for a view's schema in the metadata of its subquery. Such a subquery sees no names of the query around it."""
+
 
 class Value(NamedTuple):
     """What the name of a column stands for: a column of one relation, or several columns that USING has merged."""

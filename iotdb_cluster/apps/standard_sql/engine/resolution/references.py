@@ -17,7 +17,7 @@ from sqlglot import exp
 from iotdb_cluster.apps.standard_sql.engine.function_kinds import has_random_part, is_aggregate
 from iotdb_cluster.apps.standard_sql.engine.names import Written
 from iotdb_cluster.apps.standard_sql.engine.resolution.named_columns import Spelling
-from iotdb_cluster.apps.standard_sql.engine.resolution.namespaces import Relation, Value, only_value
+from iotdb_cluster.apps.standard_sql.engine.resolution.namespaces import VIEW_SCHEMA, Relation, Value, only_value
 from iotdb_cluster.apps.standard_sql.engine.resolution.scopes import Resolution, Scope, Selected, written_name
 from iotdb_cluster.apps.standard_sql.engine.resolution.whole_rows import expects_row, replace_whole_row
 from iotdb_cluster.apps.standard_sql.engine.schemas import UserTable
@@ -116,7 +116,11 @@ def relation_before(column: exp.Column, scope: Scope, resolution: Resolution) ->
     if column.db:
         table = resolution.find_table(exp.Table(this=column.args["table"].copy(), db=column.args["db"].copy()))
         if isinstance(table, UserTable):
-            return _reader_of(table, named, column)
+            return _first_of((each for each in named if each.table is table), column)
+        visible = list(named)
+        if table is None and any(isinstance(each.table, UserTable) or _view_schema(each) for each in visible):
+            return _first_of((each for each in visible if _view_schema(each) == column.db.lower()), column)
+        named = iter(visible)
     nearest = next(named, None)
     if nearest is None:
         return None
@@ -185,10 +189,15 @@ def _are_neighbours(one: Relation, other: Relation) -> bool:
     return one.node.parent_select is other.node.parent_select
 
 
-def _reader_of(table: UserTable, relations: Iterator[Relation], column: exp.Column) -> Relation:
-    for relation in relations:
-        if relation.table is table:
-            return relation
+def _view_schema(relation: Relation) -> str:
+    """Return the schema of a view in lower case, and "" for any other relation."""
+    return str(relation.node.meta_get(VIEW_SCHEMA) or "").lower()
+
+
+def _first_of(relations: Iterator[Relation], column: exp.Column) -> Relation:
+    """Return the first of the relations that a column with a schema may mean. Raises `PgError` if there is none."""
+    if (relation := next(relations, None)) is not None:
+        return relation
     text = f'missing FROM-clause entry for table "{column.db}.{column.table}": if it has an alias, write that'
     raise PgError(SqlState.UNDEFINED_TABLE, text)
 
