@@ -211,6 +211,25 @@ def test_invalid_requests_are_refused(node, session, database):
     assert 0 == node.kept[0]
 
 
+def test_the_reader_of_an_older_node_stays_within_its_share_of_memory(node, session, database, monkeypatch):
+    times, read, counts = struct.pack(">5000q", *range(5_000)), row_scan._Slice.read, []
+    assert 200 == code(session.insert_batch(f"{database}.d", ["s"], [int(DataType.INT64)], 5_000, times, times).status)
+
+    async def counting(self, scans):
+        found = await read(self, scans)
+        counts.extend(len(rows) for own in found for rows in own)
+        return found
+
+    monkeypatch.setattr(row_scan._Slice, "read", counting)
+    answer = open_rows(node, of(f"{database}.d.s"), max_bytes=1_600)
+    with stock("DataExtension", node.data_address) as client:
+        while reader := answer.reader:
+            asked = IDL.FetchRowsRequest(header=struct_of(node.node), reader=reader, max_rows=500, deadline_ms=5_000)
+            answer = client.fetchRows(asked)
+    assert max(counts) <= 200
+    assert sum(counts) >= 5_000
+
+
 def test_an_older_node_fetches_its_rows_page_by_page(node, session, database):
     times = struct.pack(">25q", *range(25))
     assert 200 == code(session.insert_batch(f"{database}.d", ["s"], [int(DataType.INT64)], 25, times, times).status)

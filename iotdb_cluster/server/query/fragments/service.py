@@ -154,6 +154,7 @@ class Fragments:
         finder = RouteFinder(self._node, context)
         finder.first_versions[member.group] = version
         sources = Sources(expecting(finder, partial(measurements_of_paths, [each.path for each in series])))
+        sources.allotted_bytes = request.max_bytes
         stream = scan_rows(sources, series, request.condition, range(request.wanted), request.limit)
         context.has_begun = True
         rows = OpenRows(

@@ -149,7 +149,8 @@ class _RowScan:
 
     async def _read_slice(self, first: int) -> None:
         context, plan = self._sources.context, self._plan
-        self._share_bytes = context.spare_bytes // (_MEMORY_DIVISOR * self._sources.stream_count)
+        share_bytes = context.spare_bytes // (_MEMORY_DIVISOR * self._sources.stream_count)
+        self._share_bytes = min(share_bytes, self._sources.allotted_bytes or share_bytes)
         row_bytes = CELL_BYTES * sum([len(scan.keys) * scan.width for scan in plan.scans])
         most_rows = max(1, min(self._slice_rows, self._share_bytes // row_bytes))
         self._slice_rows = min(SLICE_ROWS, _GROWTH * self._slice_rows)

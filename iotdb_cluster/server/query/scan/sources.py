@@ -46,6 +46,8 @@ class Sources:
         self.members = finder.members
         self.stream_count = 1
         """The number of result streams that are read side by side. They share the memory for reading."""
+        self.allotted_bytes: int | None = None
+        """The memory that a node of format 13 has allotted to its reader. Delete when the minimum format is 14."""
 
     def is_local(self, group: GroupId) -> bool:
         """Tell whether the query reads the series of a data group on this node."""
