@@ -25,6 +25,8 @@ class Assumption(Enum):
     """A counter has changed across a gap that is too long, so its step is left out."""
     BAD_READING = auto()
     """A counter has fallen or jumped in a way that no restart explains, so these steps are left out."""
+    OPEN_FALL = auto()
+    """The last change of a counter is such a fall, but the next one may still show that it was a restart."""
 
 
 _WARNINGS = {
@@ -47,13 +49,15 @@ _WARNINGS = {
         "Without that option, each rise counts"
     ),
 }
+_BAD_READING = (
+    "increase cannot count the fall or the jump of {series} at {time}{others}, which looks like a bad reading "
+    "instead of a restart from zero. If the meter never restarts, write "
+    "increase(CASE WHEN s > 0 THEN s END, 'restarts'='false'), which skips zeros, and in which the steps to "
+    "another bad reading and back cancel out. If it really restarts, add 'restarts'='true'"
+)
 _DOUBTS = {
-    Assumption.BAD_READING: (
-        "increase cannot count the fall or the jump of {series} at {time}{others}, which looks like a bad reading "
-        "instead of a restart from zero. If the meter never restarts, write "
-        "increase(CASE WHEN s > 0 THEN s END, 'restarts'='false'), which skips zeros, and in which the steps to "
-        "another bad reading and back cancel out. If it really restarts, add 'restarts'='true'"
-    ),
+    Assumption.BAD_READING: _BAD_READING,
+    Assumption.OPEN_FALL: _BAD_READING,
     Assumption.LEAP: f"{_WARNINGS[Assumption.LEAP]}. To accept that it counts as 0, add 'restarts'='true'",
     Assumption.NO_RESTART: (
         "increase cannot count a large step of a negative total towards zero, first of {series} at {time}{others}. "
@@ -77,7 +81,7 @@ class Assumptions:
         self.doubted: _Times = {}
         """The same for the steps that a call without the option 'restarts' has left out. They are not in `times`."""
         self.earlier_doubts: list[int] = []
-        """The timestamps of doubtful steps just before the computed windows, which these windows have revealed."""
+        """The timestamps of the steps just before the computed windows that these have doubted or excused."""
         self.base_times: dict[tuple[str, Expression], int] = {}
         """The time of the earliest counter reading that `increase` has used from before the windows it computed.
 

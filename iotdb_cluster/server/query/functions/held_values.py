@@ -338,11 +338,13 @@ class HeldValues:
     def _add_large(self, changes: Changes) -> None:
         """Add the large steps of counters to their cells, and leave out the doubtful ones."""
         first, end = self._cells.firsts[0], self._cells.firsts[-1]
-        self.earlier_doubts += changes.times[changes.is_doubtful & (changes.times < first)].tolist()
+        is_excused = changes.are_high_falls() & (changes.climb_times >= first)
+        self.earlier_doubts += changes.times[(changes.is_doubtful | is_excused) & (changes.times < first)].tolist()
         changes = changes.take((changes.times >= first) & (changes.times < end))
         rows, times = changes.rows, changes.times
         is_doubtful = changes.is_doubtful & (time_between(changes.starts, times) <= self._rise_gap)
-        self._note(Assumption.BAD_READING, rows[is_doubtful], times[is_doubtful])
+        for assumption, own in ((Assumption.BAD_READING, ~changes.is_open), (Assumption.OPEN_FALL, changes.is_open)):
+            self._note(assumption, rows[is_doubtful & own], times[is_doubtful & own])
         earlier = _Points(~is_doubtful, changes.starts, changes.earlier, ~is_doubtful)
         with np.errstate(over="ignore", invalid="ignore"):
             steps = self._counted(earlier, earlier._replace(times=times, values=changes.later), rows.take)

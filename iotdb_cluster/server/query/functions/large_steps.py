@@ -27,6 +27,7 @@ from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.columns.values import TIME, Times, Values
 from iotdb_cluster.server.query.functions.cells import Amounts
 from iotdb_cluster.server.query.functions.counter_steps import JITTER_RATIO, is_restart
+from iotdb_cluster.types.precision import LEAST_TIME
 
 _REACH = 2
 """The number of changes before and after a step that can make it doubtful."""
@@ -60,8 +61,16 @@ class Changes(NamedTuple):
     earlier: Values
     later: Values
     is_doubtful: Mask
-    climbs_on: Mask
-    """True if the next change is known to add at least half of this one's later reading."""
+    climb_times: Times
+    """The time of the next change if it is known to add at least half of this one's later reading, or `LEAST_TIME`."""
+    is_open: Mask
+    """True for a fall that is doubtful only because no later change is known yet."""
+
+    def are_high_falls(self) -> Mask:
+        """Return a mask of the falls that end too high for a restart, unless the counter climbs on."""
+        before, after = self.earlier.astype(np.float64), self.later.astype(np.float64)
+        with np.errstate(over="ignore", invalid="ignore"):
+            return is_restart(before, after) & (2 * after >= before - after)
 
     def take(self, places: Positions | Mask) -> Changes:
         return Changes._make(column[places] for column in self)
@@ -115,8 +124,8 @@ class LargeSteps:
         lasts = np.append(begins[1:], len(times)) - 1
         self._last_times[rows], self._last_values[rows] = times[lasts], values[lasts]
         self._next[rows] += highs - lows
-        unset = np.zeros(len(at), np.bool_)
-        self._hold(Changes(rows[owner], numbers, starts, times[at], earlier, values[at], unset, unset))
+        unset, never = np.zeros(len(at), np.bool_), np.full(len(at), LEAST_TIME, TIME)
+        self._hold(Changes(rows[owner], numbers, starts, times[at], earlier, values[at], unset, never, unset))
         return large
 
     def prepend(self, earlier: LargeSteps) -> None:
@@ -142,7 +151,10 @@ class LargeSteps:
         """Settle the steps that are still held back, by the neighbours that are known."""
         changes = self._judged()
         self._held = []
-        self._settle(_with_high_falls(changes.take(is_large(changes.earlier, changes.later))))
+        changes = changes.take(is_large(changes.earlier, changes.later))
+        is_newest = changes.numbers == self._next[changes.rows] - 1
+        changes = changes._replace(is_open=is_newest & changes.are_high_falls() & ~changes.is_doubtful)
+        self._settle(_with_high_falls(changes))
 
     def _hold(self, changes: Changes) -> None:
         self._held.append(changes)
@@ -159,7 +171,7 @@ class LargeSteps:
                 self._next[:0],
                 np.zeros(0, bool),
             )
-            return Changes(numbers, numbers, times, times, values, values, unset, unset)
+            return Changes(numbers, numbers, times, times, values, values, unset, times, unset)
         changes = Changes._make(map(np.concatenate, zip(*self._held, strict=True)))
         changes = changes.take(np.lexsort((changes.numbers, changes.rows)))
         large = is_large(changes.earlier, changes.later)
@@ -182,25 +194,24 @@ class LargeSteps:
 
 def _with_high_falls(changes: Changes) -> Changes:
     """Also mark the falls that end too high for a restart. Call this last, when no neighbour can excuse them."""
-    before, after = changes.earlier.astype(np.float64), changes.later.astype(np.float64)
-    with np.errstate(over="ignore", invalid="ignore"):
-        is_high = is_restart(before, after) & (2 * after >= before - after)
-    return changes._replace(is_doubtful=changes.is_doubtful | (is_high & ~changes.climbs_on))
+    is_unexcused = changes.are_high_falls() & (changes.climb_times == LEAST_TIME)
+    return changes._replace(is_doubtful=changes.is_doubtful | is_unexcused)
 
 
 def _with_neighbours(changes: Changes, large: Mask) -> Changes:
     """Mark what their neighbours show about changes that are sorted by series and time."""
     before, after = changes.earlier.astype(np.float64), changes.later.astype(np.float64)
     falls = is_restart(before, after)
-    is_doubtful, climbs_on = changes.is_doubtful.copy(), changes.climbs_on.copy()
+    is_doubtful, climb_times = changes.is_doubtful.copy(), changes.climb_times.copy()
     follows = (np.diff(changes.rows) == 0) & (np.diff(changes.numbers) == 1)
-    climbs_on[:-1] |= follows & (2 * (after[1:] - before[1:]) >= before[1:])
+    (climbs,) = (follows & (2 * (after[1:] - before[1:]) >= before[1:])).nonzero()
+    climb_times[climbs] = changes.times[climbs + 1]
     is_back = follows & _is_level(before[:-1], after[1:])
     (pairs,) = (is_back & (falls[:-1] | falls[1:]) & large[:-1] & large[1:]).nonzero()
     is_back_later = follows[:-1] & follows[1:] & ~is_back[:-1] & _is_level(before[:-2], after[2:])
     (triples,) = (is_back_later & falls[:-2] & large[2:]).nonzero()
     is_doubtful[np.concatenate((pairs, pairs + 1, triples, triples + 1, triples + 2))] = True
-    return changes._replace(is_doubtful=is_doubtful, climbs_on=climbs_on)
+    return changes._replace(is_doubtful=is_doubtful, climb_times=climb_times)
 
 
 def _is_level(former: Amounts, reading: Amounts) -> Mask:

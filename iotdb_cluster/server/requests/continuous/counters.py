@@ -128,7 +128,9 @@ class RunCounters:
         """
         assumptions = self._reader.assumptions
         assumed = [(cause, assumptions.times.get(assumption)) for assumption, cause in _CAUSES.items()]
-        doubted = [(LossCause.DOUBTFUL_STEP, by_source) for by_source in assumptions.doubted.values()]
+        # The run that finds the next change computes the window of an open fall again.
+        steps = [by_source for kind, by_source in assumptions.doubted.items() if kind is not Assumption.OPEN_FALL]
+        doubted = [(LossCause.DOUBTFUL_STEP, by_source) for by_source in steps]
         for cause, by_source in (*assumed, *doubted, *self._unknown_rises.items()):
             if by_source:
                 firsts, lasts = zip(*by_source.values(), strict=True)

@@ -165,9 +165,9 @@ class ContinuousQueryRun:
         )
 
     def _earlier_doubts(self, windows: range) -> list[MarkedSpan]:
-        """Return the time range of the counters' steps before the run that its readings have shown to be doubtful.
+        """Return the time range of the counters' steps before the run that its readings have doubted or excused.
 
-        The results of those steps were computed while they still looked right.
+        The results of those steps were computed before these readings were known.
         """
         start = self._schedule.start_of(windows.start)
         times = [time for time in self._context.assumptions.earlier_doubts if time < start]

@@ -74,6 +74,17 @@ def test_a_bad_reading_is_left_out_and_listed_when_the_next_one_reveals_it(bad, 
     assert {-5: 20, -3: 20, -2: 9} == scene.rises()
 
 
+@pytest.mark.parametrize(("following", "counted", "problems"), [(70, 12, []), (13, 0, LOST)])
+def test_the_next_reading_decides_whether_a_fall_that_ends_high_was_a_restart(following, counted, problems):
+    scene = MeterScene()
+    scene.read({-6: 25, -5: 30, -4: 12})
+    scene.sql(statement())
+    assert ({-5: 5}, []) == (scene.rises(), scene.problems())
+    scene.read({-3: following})
+    rises = scene.rises()
+    assert (counted, following - 12, problems) == (rises.get(-4, 0), rises[-3], scene.problems())
+
+
 def test_a_cluster_of_the_previous_format_lists_a_bad_reading_with_a_cause_that_it_knows():
     with patch.object(SimNode, "newest_format", PropertyMock(return_value=MINIMUM_FORMAT)):
         scene = MeterScene()
