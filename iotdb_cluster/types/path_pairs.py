@@ -71,21 +71,26 @@ class Counterparts:
             yield Counterpart(series, _translated(nodes, own, other), pair, is_new=is_old)
 
 
-def pairs_covering(series: Iterable[tuple[str, str]], query: str, database_of: Callable[[str], str]) -> list[PathPair]:
+def pairs_covering(
+    series: Iterable[tuple[str, str]],
+    query: str,
+    database_of: Callable[[str], str],
+    stays_named: Callable[[str], bool] = lambda level: False,
+) -> list[PathPair]:
     """Return few pairs of patterns that cover these pairs of an old and a new series.
 
     Pairs whose paths differ in the same way share one. It has a wildcard where their other levels vary, but each of its
-    paths stays within one database.
+    paths stays within one database, and no wildcard takes the place of a level that `stays_named`.
     """
-    kept_levels: dict[tuple[str, str, _Shape, _Shape], list[str]] = {}
+    kept_levels: dict[tuple[tuple[str, ...], _Shape, _Shape], list[str]] = {}
     for old, new in series:
         old_shape, new_shape, kept = _split(nodes_of(old), nodes_of(new))
-        key = database_of(old), database_of(new), old_shape, new_shape
+        key = (database_of(old), database_of(new), *filter(stays_named, kept)), old_shape, new_shape
         known = kept_levels.setdefault(key, kept)
         kept_levels[key] = [name if name == other else WILDCARD for name, other in zip(known, kept, strict=True)]
     return [
         PathPair(_filled(old_shape, kept), _filled(new_shape, kept), query)
-        for (_, _, old_shape, new_shape), kept in kept_levels.items()
+        for (_, old_shape, new_shape), kept in kept_levels.items()
     ]
 
 

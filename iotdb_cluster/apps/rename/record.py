@@ -1,5 +1,7 @@
 """Keeps the cluster's record of a running rename (`cluster/metagroup/renames.py`), and waits for DELETEs."""
 
+from collections.abc import Callable
+from functools import cache
 from itertools import batched
 
 from iotdb_cluster.apps.copying.progress import Progress
@@ -11,6 +13,7 @@ from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest
 from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.path_pairs import PathPair, pairs_covering
+from iotdb_cluster.types.paths import ROOT, WILDCARD, nodes_of
 
 _PAIRS_AT_ONCE = 1_000
 
@@ -39,9 +42,10 @@ class RenameRecord:
         later DELETE makes the next change of these `calls` raise `DeletedMeanwhile`.
         """
         pairs: list[PathPair] = []
+        stays_named = _partial_matches_of(self._arguments[0])
         for stage in plan.stages:
             series = ((pair.old_path, pair.new_path) for pair in stage.pairs)
-            pairs += pairs_covering(series, stage.query, plan.database_of)
+            pairs += pairs_covering(series, stage.query, plan.database_of, stays_named)
         if not pairs:
             return
         if not self._id:
@@ -100,3 +104,13 @@ class RenameRecord:
             f"{outcome}, because {follower} has yet to follow a DELETE of these series, which it cannot do after the "
             f"rename. {remedy}, and repeat the command when it has caught up"
         )
+
+
+def _partial_matches_of(pattern: str) -> Callable[[str], bool]:
+    """Return a function that tells whether a level matches one of a pattern's partial wildcards, such as `pump*`.
+
+    A pair has only whole wildcards, and one in that place would also cover series that are not renamed.
+    """
+    partial_wildcards = [level for level in nodes_of(pattern) if WILDCARD in level and level.strip(WILDCARD)]
+    matchers = [CURRENT.matcher(f"{ROOT}.{level}") for level in partial_wildcards]
+    return cache(lambda level: any(matches(f"{ROOT}.{level}") for matches in matchers))

@@ -32,7 +32,7 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 log = structlog.get_logger()
 
 Refusal = Callable[[Rename, Sequence[str]], RequestError]
-"""Returns the error for a deletion that names only one side of a rename. It gets the patterns of the other side."""
+"""Returns the error for a deletion that names only one side of a rename. It gets the patterns to add."""
 
 _Touched = list[tuple[Rename, list[Counterpart]]]
 """Renames, each with the counterparts of the existing series that a deletion names."""
@@ -80,7 +80,9 @@ class GuardedDeletion:
         for rename, counterparts in touched:
             copies = await existing_series(self._node, [pair.new for pair in rename.raw_pairs])
             if not (copies and copies <= self._named):
-                await self._check_sides(rename, [one for one in counterparts if not one.is_new])
+                originals = [one for one in counterparts if not one.is_new]
+                if missing := await self._missing_sides(originals):
+                    raise self._refusal(rename, await self._rest_of_new_side(rename, copies) or missing)
         async with self._holding({rename.id for rename, _ in touched}):
             yield
             for rename, counterparts in touched:
@@ -107,11 +109,23 @@ class GuardedDeletion:
     async def _checked(self, renames: Iterable[Rename]) -> _Touched:
         touched = await self._touched(renames)
         for rename, counterparts in touched:
-            await self._check_sides(rename, counterparts)
+            if missing := await self._missing_sides(counterparts):
+                raise self._refusal(rename, missing)
         return touched
 
-    async def _check_sides(self, rename: Rename, counterparts: Sequence[Counterpart]) -> None:
-        """Raise the refusal if one of these counterparts exists, and is not named."""
+    async def _rest_of_new_side(self, rename: Rename, copies: set[str]) -> list[str]:
+        """Return the patterns of the unnamed `copies` if the whole new path is named, and otherwise none.
+
+        The user then gives the rename up, so the remedy must not name the old series.
+        """
+        own = await existing_series(self._node, [rename.new, rename.new + BELOW])
+        if not (own and own <= self._named):
+            return []
+        left = [one for path in sorted(copies - self._named) for one in rename.counterparts.of(path)]
+        return list(dict.fromkeys(one.pair.new for one in left if not one.is_new and not one.pair.query))
+
+    async def _missing_sides(self, counterparts: Sequence[Counterpart]) -> list[str]:
+        """Return patterns for those of these counterparts that exist, and are not named."""
         unnamed = [one for one in counterparts if one.path not in self._named]
         sides = sorted({one.pair.new if one.is_new else one.pair.old for one in unnamed})
         existing = await existing_series(self._node, sides)
@@ -125,8 +139,7 @@ class GuardedDeletion:
             if one.path in existing and not any(matches(one.path) for _, matches in matchers):
                 pattern = next((pattern for pattern, matches in matchers if matches(one.of)), one.of)
                 missing[one.pattern_for(_levels_of(pattern, one.of))] = None
-        if missing:
-            raise self._refusal(rename, list(missing))
+        return list(missing)
 
     # -- the command ---------------------------------------------------------------------------------------------------
 

@@ -54,6 +54,8 @@ async def find_owed_deletes(node: NodeParts, pairs: Sequence[PathPair]) -> Renam
 
 def _query_owes(node: NodeParts, query: ContinuousQuery, patterns: Sequence[str]) -> bool:
     """Tell whether a DELETE of these series is pending in a window that is due. The later ones have no result yet."""
+    if not overlap([*query.reads, *query.writes], patterns):
+        return False  # Its backlog has every DELETE of its databases.
     schedule = statement_of(query, node.precision).schedule
     due = schedule.due(node.now())
     pending = _deletes_of(patterns, (*query.backlog.taken, *query.backlog.waiting))

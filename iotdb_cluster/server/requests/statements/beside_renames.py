@@ -29,6 +29,8 @@ def guarded(
         added, own = (", ".join(map(rules.pattern_text, patterns)) for patterns in (missing, named))
         if isinstance(statement, DeleteTimeseries):
             for_both = f"DELETE TIMESERIES {added}, {own}"
+            if {pair.new for pair in rename.raw_pairs}.issuperset(missing):
+                return MetadataRefused(f"{cause}. To give the rename up, name all of its new series: {for_both}")
         elif start := _BEFORE_PATTERNS.match(text):
             for_both = f"DELETE FROM {added}, {text[start.end() :].strip()}"
         elif isinstance(statement, DeleteByValue):

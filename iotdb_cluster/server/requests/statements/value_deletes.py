@@ -25,6 +25,7 @@ from iotdb_cluster.errors import (
     TypeChanged,
 )
 from iotdb_cluster.server.query.context import QueryContext
+from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.deleted_times import delete_times
 from iotdb_cluster.server.requests.statements.deletes import DeleteStatements
 from iotdb_cluster.server.requests.statements.matching_rows import DeviceMatches, MatchingRows, Targets
@@ -111,10 +112,14 @@ class ValueDelete:
         """
         tested = tuple(paths_in(self._statement.condition))
         twins: dict[str, set[str]] = {}
+        paths = [path for one in counterparts for path in (one.of, one.path)]
+        found = await CatalogReader(self._node, self._node.strong_reads()).named(paths) if paths else {}
+        types = {series.path: series.data_type for own in found.values() for series in own}
         for one in counterparts:
             device, twin = split_series(one.of)[0], split_series(one.path)[0]
-            # A copy has the value of its original. So if nothing else is tested, the point that stays is no copy.
-            is_safe = len(tested) == 1 and self._targets.get(device) == self._targets.get(twin) == tested
+            # A copy of the same type matches if its original does. So if nothing else is tested, no copy can stay.
+            is_alone = len(tested) == 1 and self._targets.get(device) == self._targets.get(twin) == tested
+            is_safe = is_alone and types.get(one.of) == types.get(one.path)
             if device in matches and twin != device and twin in self._targets and not is_safe:
                 twins.setdefault(twin, set()).add(device)
         span = _span_of(matches)

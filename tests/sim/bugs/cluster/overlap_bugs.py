@@ -25,7 +25,7 @@ async def _write_under_any_revision(step):
 
 BUGS = [
     Bug("backup_ignores_a_rename", RunningCluster, "_check_no_rename", lambda *_: None, 60),
-    Bug("delete_may_name_one_side_of_a_rename", GuardedDeletion, "_check_sides", _nothing, 30),
+    Bug("delete_may_name_one_side_of_a_rename", GuardedDeletion, "_missing_sides", _nothing, 30),
     Bug("point_that_was_read_before_a_delete_is_copied", RenameStep, "_write", _write_under_any_revision, 100),
     Bug("rename_does_not_wait_for_a_query", owed_deletes, "_query_owes", lambda *_: False, 60),
     Bug("rename_does_not_wait_for_a_pipe", owed_deletes, "_pipe_owes", lambda *_: False, 60),

@@ -227,6 +227,15 @@ def test_a_row_that_matches_under_only_one_of_its_paths_is_refused():
     assert before == scene.points_below("root")
 
 
+def test_a_value_that_matches_only_before_its_copy_is_widened_is_refused():
+    scene = RenameScene(1)
+    scene.run(f"CREATE TIMESERIES {OLD}.s FLOAT", f"CREATE TIMESERIES {NEW}.s DOUBLE")
+    scene.write("old", [scene.start], -999.9)
+    interrupt(scene)
+    refusal = scene.attempt(f"DELETE FROM {OLD}.s, {NEW}.s WHERE s = -999.9", scene.nodes[0])
+    assert "Finish the rename first" in refusal.message
+
+
 def test_the_remedy_for_values_that_have_come_to_differ_works():
     scene = plant()
     interrupt(scene)
@@ -256,6 +265,27 @@ def test_deleting_one_side_ends_the_rename_and_keeps_the_other(statement, kept):
     assert ([], []) == (unfinished(scene), scene.problems("rename "))
     scene.sql(f"DELETE FROM {kept}.s WHERE s = {BAD}")
     assert scene.good == scene.points(kept)
+
+
+def test_giving_up_a_rename_of_several_parts_keeps_all_old_series():
+    scene = plant()
+    scene.sql(f"INSERT INTO root.`raw@week`.old(time, s) VALUES ({scene.start}, 1)")
+    before = scene.points_below("root")
+    interrupt(scene, "root.raw", "root.moved")
+    refusal = scene.attempt("DELETE TIMESERIES root.moved.**", scene.nodes[0])
+    scene.sql(refusal.message.partition("To give the rename up, name all of its new series: ")[2])
+    assert ([], before) == (unfinished(scene), scene.points_below("root"))
+
+
+def test_a_series_that_a_partial_wildcard_leaves_out_is_no_side_of_the_rename():
+    scene = plant()
+    for device in ("older", "valve"):
+        scene.write(device, [scene.start])
+    scene.sql(f"INSERT INTO root.raw.valve(time, t) VALUES ({scene.start}, 1)")
+    before = scene.points_below("root")
+    interrupt(scene, "root.raw.old*.s", "root.raw.old*.t")
+    scene.sql("DELETE TIMESERIES root.raw.old*.t")
+    assert ([], before) == (unfinished(scene), scene.points_below("root"))
 
 
 def test_a_running_command_stops_when_its_old_series_are_deleted():
@@ -307,6 +337,14 @@ def test_a_rename_waits_for_queries_that_have_yet_to_follow_a_delete():
         scene.sql(f"DELETE FROM {OLD}.s WHERE s = {BAD}")
         scene.rename(OLD, NEW)
         check_results(scene)
+
+
+def test_a_rename_does_not_wait_for_a_query_of_other_series():
+    scene = plant(FINE.replace("root.raw.**", "root.raw.other"))
+    with lagging(scene, 10**9):
+        scene.sql(f"DELETE FROM {OLD}.s WHERE s = {BAD}")
+        scene.rename(OLD, NEW)
+    assert scene.good == scene.points(NEW)
 
 
 @pytest.mark.parametrize(("call", "occurrence"), [("WRITE", 2), ("WRITE", 3), ("DELETE", 1), ("DELETE", 2)])
