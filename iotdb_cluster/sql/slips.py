@@ -37,6 +37,7 @@ _DATE_IN_PARTS = re.compile(
 )
 """Matches the arithmetic and the decimals that look like a date, such as `2026-12`, `2026.12` and `12/31/2026`."""
 _SHORT_YEAR = re.compile(r"\d{1,3}(?!\d)")
+_OFFSET_IN_DIGITS = re.compile(r"(0\d|1[0-4])(00|30|45)?")
 _SHOWN = 60
 
 
@@ -89,7 +90,7 @@ def slips_in(dates: Dates, *expressions: Expression | None) -> Slips:
         # The values of IN are constants, so one of them stands for all.
         compared = others[:1] if test.name in ("in", "not in") else others
         numbers = [_number_beside_date(dates, subject, other) for other in compared]
-        doubts += [_doubt_about_number(number) for number in numbers if number is not None]
+        doubts += [_doubt_about_number(dates, number) for number in numbers if number is not None]
         if Time in map(type, test.arguments):
             # Arithmetic makes a number of a date, too: `now() * 1000` is the present in another unit.
             computed = [each for each in test.arguments if isinstance(each, Call) or _is_bare(dates, each)]
@@ -151,10 +152,24 @@ def _number_beside_date(dates: Dates, left: Expression, right: Expression) -> Ex
     return next((term for term in terms if _is_bare(dates, term) and integer_of(term) != 0), None)
 
 
-def _doubt_about_number(number: Expression) -> str:
+def _doubt_about_number(dates: Dates, number: Expression) -> str:
+    offset = _OFFSET_IN_DIGITS.fullmatch(text_of(number))
+    if offset and any(":" in date.literal for date in dates.values()):
+        return (
+            f"the number {offset[0]} after a time of day has no unit. If it is the offset from UTC, write "
+            f"{offset[1]}:{offset[2] or '00'}. If it is a duration, add one of y, mo, w, d, h, s and ms"
+        )
     return (
         f"the number {text_of(number)[:_SHOWN]} is added to a time or subtracted from it, but has no unit. "
         "Write a duration with one of y, mo, w, d, h, s and ms, as in time < now() - 30d"
+    )
+
+
+def doubt_about_factor(duration: str, sign: str) -> str:
+    """Return the message for a factor or divisor after a duration, as in `now() - 1d * 30`."""
+    return (
+        f"the {sign} after {duration[:_SHOWN]} would apply to the whole time, because a duration cannot be multiplied "
+        "or divided. Write the whole duration, as in now() - 30d"
     )
 
 

@@ -6,6 +6,7 @@ from iotdb_cluster.sql.parse_error import ParseError
 from iotdb_cluster.sql.parser import v2020_forms
 from iotdb_cluster.sql.parser.expressions import parse_constant, with_quoted_time
 from iotdb_cluster.sql.parser.reader import Reader, checked_node, raise_semantic_error
+from iotdb_cluster.sql.slips import slips_in
 from iotdb_cluster.sql.statements import AFTER_NOW, AT_NOW, InsertRows
 from iotdb_cluster.sql.times import rest_of
 from iotdb_cluster.sql.tokens import Token
@@ -45,7 +46,7 @@ def insert(reader: Reader) -> InsertRows:
         return InsertRows(device, measurements, (), tuple(rows), aligned)
     times = tuple([_time(with_quoted_time(reader, row[at])) for row in rows])
     values = tuple([row[:at] + row[at + 1 :] for row in rows])
-    doubt = reader.doubt_about_dates(are_bounds=False)
+    doubt = reader.doubt_about_dates(are_bounds=False) or next(iter(slips_in(reader.dates).doubts), "")
     return InsertRows(device, measurements, times, values, aligned, tuple(rests_ns), doubt, frozenset(reader.dates))
 
 

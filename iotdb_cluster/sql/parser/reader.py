@@ -13,7 +13,7 @@ from iotdb_cluster.sql.local_clock import reading_at
 from iotdb_cluster.sql.names import name_around, quotes_hint
 from iotdb_cluster.sql.parse_error import ParseError, shown
 from iotdb_cluster.sql.rules import Rules
-from iotdb_cluster.sql.slips import Slips, WrittenDate, doubt_about_capital_m, slips_in
+from iotdb_cluster.sql.slips import Slips, WrittenDate, doubt_about_capital_m, doubt_about_factor, slips_in
 from iotdb_cluster.sql.times import (
     BadTime,
     CalendarDuration,
@@ -270,6 +270,8 @@ class Reader:
                 time = add_duration(time, length, sign, source.zone, source.precision)
             except OverflowError:
                 self.invalid(token, "a time with months or years must lie in the years 1 to 9998")
+        if durations and self.next.key in ("*", "/", "%") and not self.is_strict:
+            self._doubts.setdefault(doubt_about_factor(durations[-1], self.next.key), self.next)
         if not LEAST_TIME <= time <= GREATEST_TIME:
             self.invalid(token, "the time does not fit in 64 bits", is_literal=True)
         self.dates[time] = WrittenDate(start, tuple(durations), literal)

@@ -68,6 +68,9 @@ CONDITION_SLIPS = [
     Slip("time > DAY + 1", "has no unit", "time > DAY + 1d", RECENT),
     Slip("v > 0 AND now() - time > 30", "as in time < now() - 30d", "v > 0 AND time < now() - 30d", OLD),
     Slip("time < now() - 6M", "write 6mo", "time < now() - 6mo", ("400d",)),
+    Slip("time < now() - 1d * 30", "as in now() - 30d", "time < now() - 30d", OLD),
+    Slip("v > 0 AND time > now() - 14d / 2", "cannot be multiplied", "v > 0 AND time > now() - 7d", RECENT),
+    Slip("time > DAYT00:00:00+0800", "write 08:00", "time > DAYT00:00:00+08:00", RECENT),
     Slip("time > 2003", "such as 2003-01-01", "time > 2003-01-01", ALL),
     Slip("2003 < time", "such as 2003-01-01", "2003-01-01 < time", ALL),
     Slip("time >= 200312", "such as 2003-12-01", "time >= 2003-12-01", ALL),
@@ -346,6 +349,12 @@ def test_a_capital_m_is_doubtful_in_each_duration_of_a_change(ways, plant, form)
     ways.session.execute(filled(form.format("1mo"), plant.path))
     if is_query:
         ways.session.execute("DROP CQ unit")
+
+
+def test_no_way_in_inserts_a_date_of_the_first_century(ways, plant):
+    for way in ways.for_changes():
+        statement = f"INSERT INTO {plant.path}.d(time, v) VALUES (10-01-27 08:00:00, 1.5)"
+        assert "all four digits of its year" in refusal_of(way, statement), way
 
 
 def test_each_way_in_tells_a_missing_series_from_a_mistake_in_a_query(ways, plant):
