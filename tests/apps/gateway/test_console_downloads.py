@@ -273,3 +273,11 @@ def test_libreoffice_opens_dates_as_dates_and_numbers_as_numbers(visit, node, fr
     assert [*when, frosty, ("string", "'=1+1"), ("date", "2026-10-25T02:00:00")] == chart[2]
     assert (when, True) == (last[1][:2], frosty in last[1])
     assert [*when, frosty, ("float", "20.1")] == standard[1]
+
+
+def test_points_that_were_stored_in_seconds_can_be_downloaded(visit, http, session, database):
+    device, seconds = f"root.{database}.d", BEGIN // 1_000
+    session.execute(f"INSERT INTO {device}(time, s) VALUES ({iso(seconds)}, 1.5), ({iso(BEGIN)}, 2.5)")
+    page = visit(http, f"{chart_of(device, 's')}&from={iso(seconds - HOUR_MS)}&to={iso(seconds + HOUR_MS)}")
+    expect(counts(page)).to_have_text(["1"])
+    assert [(seconds, "1.5")] == [(time_of(row), row[2]) for row in downloaded(page)]

@@ -45,6 +45,13 @@ def menu(http: Http, *names: str) -> Any:
     return http.post("/grafana/v1/node", ["root", *names]).json
 
 
+@pytest.mark.parametrize(("item", "control"), [("sky", ""), ("count(sky)", "GROUP BY([1700000000, 1800000000), 2d)")])
+def test_a_panel_may_show_january_1970(http: Http, database: str, item: str, control: str) -> None:
+    times = {"startTime": 1_700_000_000, "endTime": 1_800_000_000}
+    asked = {"expression": [item], "prefixPath": [f"root.{database}.ulm"], "control": control, **times}
+    assert "code" not in http.post("/grafana/v1/query/expression", asked).json
+
+
 def test_save_and_test(http: Http) -> None:
     welcome = {"code": 200, "message": "SUCCESS_STATUS", "timestamp_precision": "ms"}
     assert welcome == http.get("/grafana/v1/login").json

@@ -2,6 +2,7 @@
 
 import json
 import re
+from datetime import UTC
 from typing import Any
 
 from starlette.responses import JSONResponse, Response
@@ -10,6 +11,7 @@ from iotdb_cluster.apps.gateway.requests import Call
 from iotdb_cluster.apps.gateway.rest.bodies import field_of, list_of, query_of
 from iotdb_cluster.apps.gateway.rest.calls import SUCCESS, Rest
 from iotdb_cluster.apps.gateway.result_formats import AS_STRINGS, LongJsonResponse, json_columns
+from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.paths import nodes_of
 
 PANEL_ROW_LIMIT = 1_000_000
@@ -33,10 +35,16 @@ def expression(call: Call) -> Response:
     condition, control = (field_of(body, name, str, "").strip() for name in ("condition", "control"))
     with call.session(for_user_sql=True) as session:
         # Grafana sends and expects milliseconds.
-        per_ms = session.precision.per_ms
-        where = f"time >= {start * per_ms} AND time <= {end * per_ms}"
+        precision, per_ms = session.precision, session.precision.per_ms
+
+        def bound(time_ms: int | str) -> str:
+            """Write an early time as a date, because its number could look like a recent time in seconds."""
+            time = int(time_ms) * per_ms
+            return str(exact_time_text(time, UTC, precision) if 0 < time <= precision.elapsed_max else time)
+
+        where = f"time >= {bound(start)} AND time <= {bound(end)}"
         where += f" AND ({condition})" if condition else ""
-        control = _WINDOWS.sub(lambda found: f"{found[1]}{int(found[2]) * per_ms},{int(found[3]) * per_ms}", control)
+        control = _WINDOWS.sub(lambda found: f"{found[1]}{bound(found[2])},{bound(found[3])}", control)
         sql = f"SELECT {selected} FROM {above} WHERE {where} {control}"
         with session.query(sql) as result:
             data_set = json.loads(Rest(1).data_set(result, sql, PANEL_ROW_LIMIT))

@@ -104,6 +104,9 @@ export const toNs = (time) => BigInt(time) * BigInt(1e6 / perMs);
 export const fromNs = (ns) => ns / BigInt(1e6 / perMs);
 export const toMs = (time) => Number(toNs(time) / 1000n) / 1000;
 
+// A time in SQL. An early one is written as a date, because its number could look like a recent time in seconds.
+export const timeSql = (ms) => (ms > 0 && ms < Date.UTC(1980) ? new Date(ms).toISOString().replace("Z", "+00:00") : toCluster(ms));
+
 // Runs any statement. The result of a query has `names`, `types`, `columns`, `is_cut`, and `times` in the cluster's unit.
 // Integers are BigInt where a number would round them.
 export async function run(sql, { dialect, signal, ...parameters } = {}) {

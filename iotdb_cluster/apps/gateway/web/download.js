@@ -1,7 +1,7 @@
 // Saves the series of a chart as a CSV file, either with every point or with one row for each interval.
 // Each row begins with its local time and its offset from UTC, as console/downloads.py writes them.
 
-import { NUMERIC, csvOf, saveFile, toCluster } from "./api.js";
+import { NUMERIC, csvOf, saveFile, timeSql, toCluster } from "./api.js";
 import { HOUR, ofClock, ofDays, ofMonths, runsOf } from "./calendar.js";
 import { localTime, offsetText } from "./dom.js";
 import { belowRoot, selectOf, sqlPath } from "./paths.js";
@@ -35,7 +35,7 @@ const saveRows = (rows, name) => saveFile(new Blob([BYTE_ORDER_MARK].concat(rows
 // value that holds there. SQL cannot say that: FILL takes all columns or none, and adds no row.
 export async function saveChart(chosen, range, name) {
   const series = await described(chosen);
-  const [from, to] = [range.from, range.to].map(toCluster);
+  const [from, to] = [range.from, range.to].map(timeSql);
   const points = await query(`${selectOf(series.map(({ names }) => names))} WHERE time >= ${from} AND time < ${to}`);
   if (!series.some(({ isHeld }) => isHeld)) return saveFile(points, name);
   const held = await Promise.all(series.map((one) => (one.isHeld && range.from < Date.now() ? lastCellBefore(one, from) : "")));
@@ -68,7 +68,7 @@ const described = (series) => Promise.all(series.map(async (one) => ({ ...one, t
 async function intervalTable(series, runs) {
   const { names, type, isHeld } = series;
   const range = { from: runs[0].from, to: runs.at(-1).to };
-  const before = isHeld ? await lastCellBefore(series, toCluster(range.from)) : "";
+  const before = isHeld ? await lastCellBefore(series, timeSql(range.from)) : "";
   const path = belowRoot(names);
   const exactMean = NUMERIC.has(type) ? (await meanOf({ ...series, before }, range))(path) : null;
   // As a DOUBLE, the FLOAT 20.1 is 20.100000381469727.

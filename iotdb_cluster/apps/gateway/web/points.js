@@ -1,6 +1,6 @@
 // Loads the points of one series for a chart, and only as many as its width can show.
 
-import { NUMERIC, run, toCluster, toMs, user } from "./api.js";
+import { NUMERIC, run, timeSql, toCluster, toMs, user } from "./api.js";
 import { DAY, HOUR, ofClock, ofDays, runsOf } from "./calendar.js";
 import { NEIGHBOURS, outagesOf, stretchAt, usualInterval } from "./outages.js";
 import { backticked, belowRoot, namesOf, sqlPath } from "./paths.js";
@@ -30,8 +30,8 @@ function select(names, functions, rest, options) {
 }
 
 const firstRow = (result) => result.columns.map((column) => column[0] ?? null);
-const within = ({ from, to }) => `WHERE time >= ${toCluster(from)} AND time < ${toCluster(to)}`;
-export const groupBy = ({ from, to, step }) => `GROUP BY ([${toCluster(from)}, ${toCluster(to)}), ${step})`;
+const within = ({ from, to }) => `WHERE time >= ${timeSql(from)} AND time < ${timeSql(to)}`;
+export const groupBy = ({ from, to, step }) => `GROUP BY ([${timeSql(from)}, ${timeSql(to)}), ${step})`;
 
 // The type of a series, and the times of its first and last point in milliseconds; null without points.
 export async function describe(names, signal) {
@@ -78,8 +78,8 @@ export async function trackOf({ names, isHeld }, range, width, signal) {
   // The points beside the range tell the usual interval if the range has few points, and whether it begins in an outage.
   const [{ type, last }, earlier, later] = await Promise.all([
     describe(names, signal),
-    select(names, [""], `WHERE time < ${toCluster(range.from)} ORDER BY time DESC LIMIT ${NEIGHBOURS + 1}`, { signal }),
-    select(names, [""], `WHERE time >= ${toCluster(range.to)} LIMIT ${NEIGHBOURS + 1}`, { signal }),
+    select(names, [""], `WHERE time < ${timeSql(range.from)} ORDER BY time DESC LIMIT ${NEIGHBOURS + 1}`, { signal }),
+    select(names, [""], `WHERE time >= ${timeSql(range.to)} LIMIT ${NEIGHBOURS + 1}`, { signal }),
   ]);
   const [previous] = firstRow(earlier);
   const before = NUMERIC.has(type) ? previous : stateOf(previous, type);
@@ -205,7 +205,7 @@ async function innerStates({ names, type }, windows, range, width, signal) {
   for (let round = 0; canSearch && mixed().length && round < SEARCH_ROUNDS_MAX; round += 1) {
     known.push(minima.reduce(lesser), maxima.reduce(greater));
     const literals = known.map((state) => `'${state.replaceAll("'", "''")}'`).join(", ");
-    const times = `time >= ${toCluster(Math.floor(span[0].first))} AND time < ${toCluster(Math.floor(span.at(-1).last) + 1)}`;
+    const times = `time >= ${timeSql(Math.floor(span[0].first))} AND time < ${timeSql(Math.floor(span.at(-1).last) + 1)}`;
     const rest = await windowsOf(names, extremes, range, width, { signal, filter: `${times} AND ${belowRoot(names)} NOT IN (${literals})` });
     [minima, maxima] = rest.columns;
     rest.times.forEach((time, at) => inner.get(time)?.push(minima[at], maxima[at]));
