@@ -34,8 +34,8 @@ def refusal_of(read, text, **options):
         ("2019-11-05 21:30", 3, 90, "%m/%d/%y %I:%M %p", "month, day, year"),
         ("2021-04-08 23:30", 3, 15, "%y.%m.%d %H:%M", "year, month, day"),
         ("2010-04-08 23:30", 3, 15, "%y.%m.%d %H:%M", "year, month, day"),
-        ("2010-01-08 00:00", 24 * 14, 60, "%y.%m.%d %H:%M", "year, month, day"),
-        ("2024-03-01 00:00", 24 * 7, 60, "%m.%d.%Y %H:%M", "month, day, year"),
+        ("2010-01-08 09:00", 24 * 14, 60, "%y.%m.%d %H:%M", "year, month, day"),
+        ("2024-03-01 09:00", 24 * 7, 60, "%m.%d.%Y %H:%M", "month, day, year"),
         ("2024-01-01 00:00", 24 * 7, 60, "%d/%m/%Y %H:%M", "day, month, year"),
     ],
 )
@@ -74,6 +74,18 @@ OPEN_ORDERS = {
 @pytest.mark.parametrize("kind", OPEN_ORDERS)
 def test_other_rows_leave_the_order_open(read, kind):
     assert "--time-format dmy or --time-format mdy" in refusal_of(read, file_of(OPEN_ORDERS[kind]))
+
+
+@pytest.mark.parametrize(
+    ("times", "other"),
+    [
+        ([f"05.06.{year} {hour}:00" for year in (23, 24) for hour in range(24)], "ymd"),
+        ([f"10.{month}.{year} {hour}:00" for year in (2023, 2024) for month in (1, 2, 3) for hour in range(24)], "mdy"),
+        (["03.01.2024 07:15", "03.01.2024 21:40", "03.02.2024 06:05", "03.02.2024 19:30"], "mdy"),
+    ],
+)
+def test_days_that_may_follow_each_other_by_chance_do_not_overrule_the_dots(read, times, other):
+    assert f"--time-format dmy or --time-format {other}" in refusal_of(read, file_of(times))
 
 
 def spring(*clocks):

@@ -161,7 +161,7 @@ def orders_of(pieces: Iterable[pa.Array]) -> DateOrders:
 
     If regular rows run through midnight in exactly one order, that is the order. Otherwise, the numbers above 12
     decide. Without any, dates with dots, such as 01.02.2024, are taken to begin with the day, unless their times of day
-    run on from one month into the next.
+    run on from one month into the next. If midnight contradicts these rules, and may be chance, the order stays open.
     """
     dates: dict[tuple[int, int, int], str] = {}
     readings = {order: _Reading() for order in ORDERS}
@@ -188,6 +188,8 @@ def orders_of(pieces: Iterable[pa.Array]) -> DateOrders:
     fitting = {order: reading for order, reading in readings.items() if reading.valid == most}
     through_midnight = [order for order, reading in fitting.items() if reading.runs_through_midnight()]
     if len(through_midnight) == 1 and not any(reading.is_one_day_per_month() for reading in fitting.values()):
+        if len(orders) == 1 and orders != through_midnight and readings[through_midnight[0]].may_be_chance():
+            return DateOrders(sorted(orders + through_midnight), example)
         return DateOrders(through_midnight, example, is_shown_by_midnight=through_midnight != orders)
     if len(dates) > 1 and all(max(date[:2]) <= 12 for date in dates) and readings["mdy"].has_no_long_pause():
         orders = ["dmy", "mdy"]
@@ -215,6 +217,15 @@ class _Reading:
             return False
         longest = min(_REGULAR_STEP_FACTOR * float(np.median(steps[~is_new_day])), _DAY_MINUTES / 2)
         return bool(2 * np.count_nonzero(steps[is_new_day] <= longest) > np.count_nonzero(is_new_day))
+
+    def may_be_chance(self) -> bool:
+        """Tell whether the rows could also run through midnight if their days were unrelated.
+
+        They could if each day has the same times of day, or if there are only a few rows a day.
+        """
+        days, clocks = np.divmod(self._minutes, _DAY_MINUTES)
+        has_equal_days = len(np.unique(days)) * len(np.unique(clocks)) == len(self._minutes)
+        return has_equal_days or bool(np.median(np.diff(self._minutes)) > _DAY_MINUTES / 4)
 
     def has_no_long_pause(self) -> bool:
         return len(self._minutes) > 1 and bool(np.diff(self._minutes // 60).max() <= 12)
