@@ -49,6 +49,12 @@ def test_the_rows_of_unsorted_files_get_the_timestamps_that_a_loop_gives_them(tm
     )
 
 
+def test_the_latest_event_of_a_log_with_its_newest_row_first_stays_the_latest(tmp_path):
+    older = write(tmp_path / "a.csv", [(-9, 0.5), (-9, 1.5)])
+    newer = write(tmp_path / "b.csv", [(20, 6.5), (20, 5.5), (10, 4.5), (0, 3.5), (0, 2.5)])
+    assert {"v": [number + 0.5 for number in range(7)]} == imported(older, newer, keep_all=True).values
+
+
 def test_lines_move_in_the_order_of_their_exact_times(tmp_path):
     lines = [f"m v={value} {T * 10**6 + rest}" for value, rest in [(3, 9), (1, 5), (2, 5), (3, 10)]]
     (tmp_path / "a.lp").write_text("\n".join(lines))

@@ -77,7 +77,7 @@ class RowMover:
         memory, rule = LatestValues(_MEMORY_MAX_BYTES), Rule(self._precision, moves=True, replaces=False)
         count = farthest = 0
         with tempfile.TemporaryFile(dir=directory) as file:
-            runs, first_rows = _saved_points(sources, file, on_progress)
+            runs, first_rows, directions = _saved_points(sources, file, on_progress)
             shifts = np.memmap(directory / "shifts", np.int32, "w+", shape=first_rows[-1])
             for points in _in_order_of_time(runs):
                 distinct, copies, originals = _without_copies(points, first_rows)
@@ -92,7 +92,8 @@ class RowMover:
                     suspects.mark(resolution.times[own != 0])
                     count += int(np.count_nonzero(own))
                     farthest = max(farthest, int(own.max()))
-        moved = [_MovedSource(source, shifts[first:]) for source, first in zip(sources, first_rows, strict=False)]
+        spans = zip(sources, pairwise(first_rows), directions, strict=True)
+        moved = [_MovedSource(source, shifts[first:end][::direction]) for source, (first, end), direction in spans]
         return Moves(moved, count, farthest)
 
     def _fill(self, write: _PointsWrite, stored: StoredPoints) -> None:
@@ -219,27 +220,39 @@ def _no_devices(count: int) -> Coded[str]:
 
 def _saved_points(
     sources: Sequence[Source], file: IO[bytes], on_progress: Callable[[Progress], None]
-) -> tuple[list[Points], list[int]]:
+) -> tuple[list[Points], list[int], list[int]]:
     """Save the points of each part of the files, sorted by time, and return views of these runs.
 
-    Also return the number of each file's first row, followed by the number of all rows.
+    Also return the number of each file's first row, followed by the number of all rows, and each file's direction. That
+    is -1 if its newest rows come first. Its rows are then numbered backwards, so that the latest event moves last.
     """
     ends, first_rows, rows = [0], [0], 0
+    first_points, directions = [0], []
     total, before = sum(source.size for source in sources), 0
     for source in sources:
+        rises = falls = 0
         for part, done, _ in all_parts([source], ignore_row):
             given = part.points()
             points = np.empty(len(given), _ROW_POINT)
             points[list(POINT.names or ())], points["row"] = given, rows + part.rows_of_points()
             file.write(points[points["time"].argsort(kind="stable")].tobytes())
             ends.append(ends[-1] + len(points))
+            times = points["time"][points["row"].argsort(kind="stable")]
+            rises += int(np.count_nonzero(times[1:] > times[:-1]))
+            falls += int(np.count_nonzero(times[1:] < times[:-1]))
             rows += part.row_count
             on_progress(Progress(before + done, total))
         first_rows.append(rows)
+        first_points.append(ends[-1])
+        directions.append(-1 if falls > 2 * rises + 1 else 1)
         before += source.size
     file.flush()
-    saved = np.memmap(file, _ROW_POINT, "r").view(np.ndarray)
-    return [saved[first:end] for first, end in pairwise(ends) if first < end], first_rows
+    saved = np.memmap(file, _ROW_POINT, "r+").view(np.ndarray)
+    for (first, end), own_rows, direction in zip(pairwise(first_points), pairwise(first_rows), directions, strict=True):
+        if direction < 0:
+            numbers = saved["row"][first:end]
+            np.subtract(sum(own_rows) - 1, numbers, out=numbers)
+    return [saved[first:end] for first, end in pairwise(ends) if first < end], first_rows, directions
 
 
 def _in_order_of_time(runs: Sequence[Points]) -> Iterator[Points]:
@@ -255,7 +268,7 @@ def _in_order_of_time(runs: Sequence[Points]) -> Iterator[Points]:
 
 @dataclass(frozen=True, slots=True)
 class _MovedSource:
-    """A `Source` whose rows have moved. `shifts` begins with the distance of each, in the cluster's unit."""
+    """A `Source` whose rows have moved. `shifts` has the distance of each, in the cluster's unit."""
 
     source: Source
     shifts: NDArray[np.int32]
