@@ -119,6 +119,12 @@ def test_a_note_names_the_cell_that_makes_a_column_text_and_options_settle_it(re
         ("id,a\n", {}, {"id": [], "a": []}),
         ('[{"id": 1, "code": "2"}, {"id": 2}]', {}, {"id": [1, 2], "code": ["2", None]}),
         ("id,d\n1,01/02/2026\n", {"time_format": "mdy"}, {"id": [1], "d": [date(2026, 1, 2)]}),
+        ("d,v\n01/02/2026,1.2.10\n", {"time_format": "dmy"}, {"d": [date(2026, 2, 1)], "v": ["1.2.10"]}),
+        ("id,d\n1,1.2.10\n", {"time_format": "dmy"}, {"id": [1], "d": [date(2010, 2, 1)]}),
+        ("id,d (MM.DD.YYYY)\n1,01.05.2024\n", {}, {"id": [1], "d (MM.DD.YYYY)": [date(2024, 1, 5)]}),
+        ("id,at_utc\n1,2024-07-05 10:00\n", {}, {"id": [1], "at_utc": [utc(2024, 7, 5, 10)]}),
+        ("id,at_utc\n1,2024-07-05 10:00\n", {"time_zone": "+01:00"}, {"id": [1], "at_utc": [utc(2024, 7, 5, 9)]}),
+        ('[{"id": 1, "s": [{"n": 5}]}, {"id": 2, "s": []}]', {}, {"id": [1, 2], "n": [5, None]}),
         ("id,d\n1,2026/032\n", {"time_format": "%Y/%j"}, {"id": [1], "d": [date(2026, 2, 1)]}),
     ],
 )
@@ -189,6 +195,15 @@ def test_a_workbook_keeps_its_types(tmp_path):
     assert {"hall": []} == columns(read(tmp_path / "list.xlsx", member="halls"))
     job = read(tmp_path / "list.xlsx", member="Sheet")
     assert [["007"], [1.125], [date(2020, 2, 1)], [time(6)], [True]] == list(columns(job).values())
+
+
+def test_the_text_cells_of_a_workbook_lose_no_digit_or_comma(tmp_path):
+    book, rows = openpyxl.Workbook(), [("1.10", "101,102", 100.5), ("2.20", "103,104", 20.0)]
+    for row in [("version", "rooms", "power"), *rows]:
+        book.active.append(row)
+    book.save(tmp_path / "list.xlsx")
+    assert rows == list(zip(*columns(read(tmp_path / "list.xlsx")).values(), strict=True))
+    assert [1.1, 2.2] == columns(read(tmp_path / "list.xlsx", types={"version": "DOUBLE"}))["version"]
 
 
 @pytest.mark.parametrize("row_count", [2, 0])

@@ -26,6 +26,9 @@ from iotdb_cluster.apps.import_export.importer.cells.times import TimeReader, is
 from iotdb_cluster.apps.import_export.importer.cells.values import Reading, cell_text, has, kinds_of, mask_of, values_of
 from iotdb_cluster.apps.import_export.importer.layout import Layout, shown, types_option
 from iotdb_cluster.apps.import_export.importer.series.series_types import decimal_mark, type_for, unit_count
+from iotdb_cluster.apps.import_export.importer.sources.containers import WORKBOOK
+from iotdb_cluster.apps.import_export.importer.times.stated_orders import stated_order
+from iotdb_cluster.apps.import_export.importer.times.stated_zones import zone_in
 from iotdb_cluster.client.tables.local_times import utc_times
 from iotdb_cluster.columns.frames import Mask
 from iotdb_cluster.errors import ValueRefused
@@ -45,6 +48,9 @@ _PLAIN_TYPES = {
 _TIME_OF_DAY = r"^\s*(?P<hour>[01]?\d|2[0-3]):(?P<minute>[0-5]\d)(?::(?P<second>[0-5]\d(?:\.\d{1,9})?))?\s*$"
 _YEAR = r"(?:^|\D)(?:1[89]\d\d|2\d\d\d|9999)(?:\D|$)"
 """Matches a year of four digits. Business software writes the year 9999 for "no end"."""
+_YEAR_LAST = r"^\s*\d\d?[-/.]\d\d?[-/.]\d{4}\b"
+_NO_NUMBER_CELL = r",|\.\d+0\s*$"
+"""Matches what only a text cell of a workbook can have: a comma, or a needless last zero."""
 _DATE_YEARS = range(1, 10_000)
 _FIRST_CELLS = 1_000
 
@@ -79,6 +85,8 @@ class ColumnConverter:
             for column in columns
             if column.cells.type == pa.string() and not self._is_plain_text(column.cells)
         }
+        examined = [column.cells for column in columns if column.name in self._kinds]
+        self._has_years_last = layout.time_format in ORDERS and any(_any_matches(each, _YEAR_LAST) for each in examined)
         unions = [union for union in map(_union, self._kinds.values()) if self._number_type(union) == "DOUBLE"]
         self._decimal_marks = {mark for mark, shows in kind.SHOWS_MARK.items() if any(one & shows for one in unions)}
 
@@ -113,7 +121,7 @@ class ColumnConverter:
     def _as_declared(self, column: FileColumn, declared: pa.DataType) -> _Converted:
         cells = column.cells
         if pa.types.is_timestamp(declared):
-            return self._timestamps(cells, "")
+            return self._timestamps(column.name, cells, "")
         if pa.types.is_time(declared):
             return _times_of_day(cells)
         if pa.types.is_decimal(declared) and 0 <= declared.scale <= declared.precision <= DECIMAL_MAX_DIGITS:
@@ -144,7 +152,7 @@ class ColumnConverter:
         if name == "BLOB":
             return _Converted(*from_digits(texts))
         form = self._layout.time_format or self._order_of(column, texts)
-        return self._dates(texts, form) if name == "DATE" else self._timestamps(texts, form)
+        return self._dates(texts, form) if name == "DATE" else self._timestamps(column.name, texts, form)
 
     def _detected(self, column: FileColumn) -> pa.Array:
         if (kinds := self._kinds.get(column.name)) is None:
@@ -160,6 +168,13 @@ class ColumnConverter:
             self._layout.notes.append(
                 f"the column '{shown(column.name)}' is text because '{shown(spellings[0])}' and "
                 f"'{shown(spellings[1])}' would be the same number. If they are, "
+                f"pass {types_option(column.name, 'DOUBLE')}"
+            )
+            return self._texts(column.cells)
+        is_in_workbook = self._layout.format.startswith(WORKBOOK)
+        if name == "DOUBLE" and not has_unit and is_in_workbook and _any_matches(column.cells, _NO_NUMBER_CELL):
+            self._layout.notes.append(
+                f"the column '{shown(column.name)}' is text, as it is in the workbook. To store numbers, "
                 f"pass {types_option(column.name, 'DOUBLE')}"
             )
             return self._texts(column.cells)
@@ -212,12 +227,13 @@ class ColumnConverter:
     def _moments(self, column: FileColumn, texts: pa.Array) -> _Converted | None:
         """Read strings as times of day, dates or timestamps. Return None unless most of them look like that."""
         count, form = len(texts) - texts.null_count, self._layout.time_format
-        if is_pattern(form) and 2 * (by_pattern := self._timestamps(texts, form)).is_bad.sum() < count:
+        if is_pattern(form) and 2 * (by_pattern := self._timestamps(column.name, texts, form)).is_bad.sum() < count:
             return by_pattern if any(code in form for code in ("%H", "%I")) else self._dates(texts, form)
         # Without an hour of two digits, 1:20 may just as well be a ratio.
         if 2 * _matches(texts, _TIME_OF_DAY).sum() > count and _any_matches(texts, r"\d\d:"):
             return _times_of_day(texts)
-        has_year = _matches(texts, _YEAR) | (form in ORDERS)
+        # If other dates need the order, it does not say that `1.2.10` is a date, too.
+        has_year = _matches(texts, _YEAR) | (form in ORDERS and not self._has_years_last)
         if 2 * has_year.sum() <= count:
             return None
         parts = moments_of(texts)
@@ -227,9 +243,11 @@ class ColumnConverter:
         if (is_other := mask_of(texts.is_valid()) & ~is_moment).any():
             return _Converted(texts, is_other)
         order = form if form in ORDERS else self._order_of(column, texts)
-        return self._timestamps(texts, order) if has_clock(parts).any() else self._dates(texts, order)
+        return self._timestamps(column.name, texts, order) if has_clock(parts).any() else self._dates(texts, order)
 
     def _order_of(self, column: FileColumn, texts: pa.Array) -> str:
+        if stated := stated_order(column.name, texts):
+            return stated
         orders = orders_of([texts.fill_null("")])
         if len(orders.possible) > 1:
             options = " or ".join(f"--time-format {order}" for order in orders.possible)
@@ -249,7 +267,7 @@ class ColumnConverter:
         days, rest = np.divmod(times, Precision.US.per_day)
         return _with_gaps(np.where(is_bad, 0, days).astype(np.int32), pa.date32(), texts, is_bad | (rest != 0))
 
-    def _timestamps(self, cells: pa.Array, form: str) -> _Converted:
+    def _timestamps(self, heading: str, cells: pa.Array, form: str) -> _Converted:
         """Read timestamps. A local time that the clocks repeat or skip is read as PostgreSQL does: the later one."""
         if cells.null_count == len(cells):
             return _all_good(pa.nulls(len(cells), _TIMESTAMP))
@@ -257,10 +275,11 @@ class ColumnConverter:
             exact, cells = cells, cells.cast(pa.timestamp("us", cells.type.tz), safe=False)
             if not cells.cast(exact.type).equals(exact):
                 self._layout.notes.append("timestamps are cut to microseconds")
-        zone = zone_of(self._layout.time_zone)
+        stated = "" if "time_zone" in self._layout.given else zone_in(heading)
+        zone = zone_of(stated or self._layout.time_zone)
         times, is_bad, is_local = TimeReader(zone, form, Precision.US).read_local([cells])
         if is_local.any():
-            self._layout.has_local_times = True
+            self._layout.has_local_times |= not stated
             times = times.copy()
             times[is_local] = np.maximum(*utc_times(times[is_local], zone, Precision.US))
         return _with_gaps(times, _TIMESTAMP, cells, is_bad)

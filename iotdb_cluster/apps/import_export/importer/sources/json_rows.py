@@ -80,7 +80,7 @@ class JsonTable:
         self._is_text: dict[int, bool] = {}
         self._ends: list[int] = []
         """The number of rows up to the end of each batch."""
-        rows = _JsonRows(path, layout.file, member)
+        rows = _JsonRows(path, layout.file, member, is_list=bool(layout.table))
         self._convert(rows, layout.file, spool)
         if not rows.row_lists.isdisjoint(rows.empty_lists):
             # An empty list was taken for a value before a later object showed that it has the rows.
@@ -180,7 +180,7 @@ class _Content:
 class _JsonRows:
     """Iterates over the rows of a JSON file, any number of times."""
 
-    def __init__(self, path: Path, name: str, member: str) -> None:
+    def __init__(self, path: Path, name: str, member: str, *, is_list: bool) -> None:
         self.row_lists: set[str] = set()
         """The key paths of the lists in which rows were found."""
         self.empty_lists: set[str] = set()
@@ -190,6 +190,8 @@ class _JsonRows:
         self._path = path
         self._name = name
         self._member = member
+        self._is_list = is_list
+        """True for a table without time, which keeps an object whose list of rows is empty."""
 
     def __iter__(self) -> Iterator[Row]:
         objects = _outermost_objects(self._name, self._path)
@@ -216,6 +218,8 @@ class _JsonRows:
             return
         self.row_lists.add(chosen)
         around = content.cells
+        if self._is_list and around and not (content.lists[chosen] or is_whole_file):
+            yield around
         for item in content.lists[chosen]:
             for row in self._rows_of(item, f"{chosen}.", depth + 1):
                 # What stands around the whole table describes it, and is no series. It may have the time, though.
