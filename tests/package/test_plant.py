@@ -192,7 +192,9 @@ def upgrade(node, package):
     assert "still runs its old release" in node.follow("upgrade.md", "Install the package")
 
     # The old node goes on. The processes that it starts from now on have its release, and work.
-    node.shell(f"kill $(cat /proc/{pid}/task/*/children)")
+    children = node.shell(f"cat /proc/{pid}/task/*/children").split()
+    node.shell(f"kill {' '.join(children)}")
+    wait_until(lambda: set(children).isdisjoint(node.shell("ls /proc").split()), "the old processes have ended")
     query = (
         f"curl -sSf -u root:$IOTDB_PASSWORD --cacert {CA_FILE} https://{node.address}:18080/api/standard_sql"
         """ --json '{"sql": "SELECT 6 * 7"}'"""
