@@ -130,7 +130,7 @@ def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, old):
             restart(machine, release, machines)
             wait_for(all_written(writers, 100), "writes go on", 120)
             if turn in (2, 5):
-                write(old, machine, 2 if turn == 2 else 3, "files")
+                write(old, machine, 2 if turn == 2 else 3, "mixed")
         assert (number, False, [version, VERSION, VERSION]) == upgrade_of(first)
         advice = f"the upgrade is not complete; upgrade or start 127.0.0.1:{third.meta_port}"
         assert advice in status(first)
@@ -228,8 +228,8 @@ def test_nodes_come_and_go_in_a_half_upgraded_cluster(machines, tmp_path, old):
     for machine, release in ((first, THIS), (second, old), (third, old)):
         machine.start(release, members)
     wait_until_settled(members)
-    for turn, machine in ((1, first), (2, second)):
-        write(old, machine, turn, "files")
+    for turn, machine, kept in ((1, first, "mixed"), (2, second, "files")):
+        write(old, machine, turn, kept)
         flush(old, members)
     before = without_writers(content_at(second, number))
     writers = spread_writers(members) + steady_writers(members)

@@ -1,6 +1,7 @@
 """What a fixture contains: `python workload.py FORMAT ROUND ADDRESS KEPT`. It runs with the release's own client.
 
-Each round writes new points, overwrites some of the round before it, and deletes some.
+Each round writes new points, overwrites some of the round before it, and deletes some. KEPT is `mixed` for a newer
+node of a cluster that is being upgraded. Such a node refuses renames, and judges the steps of counters differently.
 """
 
 import subprocess
@@ -543,6 +544,7 @@ if __name__ == "__main__":
                 widenings_of_format_7(session, turn)
             if number >= 8:
                 sparse_blocks_of_format_8(session, turn)
+            if number >= 8 and kept != "mixed":
                 negative_totals_of_format_8(session, turn, number)
             if number >= 9:
                 deletes_of_format_9(session, turn)
@@ -559,6 +561,7 @@ if __name__ == "__main__":
                 rows_of_format_13(session, turn)
                 deletes_of_format_13(session, turn)
                 results_of_format_13(session, turn)
+            if number >= 13 and kept != "mixed":
                 renames_of_format_13(session, turn, address)
                 interrupted_renames_of_format_13(session, turn, address)
             if number >= 14:
