@@ -1,5 +1,7 @@
 """Rows that differ in their fields, from a client to the files of a node."""
 
+import re
+
 import numpy as np
 import pytest
 
@@ -21,9 +23,14 @@ def write(session, *rows):
     internal(session).insert_columns(groups)
 
 
+def flush(session, text):
+    """Flush only the database that a text names, because the node also has those of all earlier tests in memory."""
+    session.execute("FLUSH " + re.search(r"root\.\w+", text)[0])
+
+
 def rows_before_and_after_flush(session, sql):
     before = [tuple(row) for row in session.query(sql)]
-    session.execute("FLUSH")
+    flush(session, sql)
     assert before == [tuple(row) for row in session.query(sql)]
     return before
 
@@ -55,7 +62,7 @@ def test_rows_of_one_time_add_up_and_the_last_value_of_each_series_counts(sessio
 def test_one_request_may_have_new_and_late_rows_of_distant_times(session, new_name):
     device = f"{new_name()}.d"
     write(session, (device, WEEKS_MS + 50, {"a": 1.0}))
-    session.execute("FLUSH")
+    flush(session, device)
     write(session, (device, 1, {"b": 2.0}), (device, WEEKS_MS + 4, {"a": 3.0}), (device, WEEKS_MS + 50, {"b": 4.0}))
     expected = [(1, None, 2.0), (WEEKS_MS + 4, 3.0, None), (WEEKS_MS + 50, 1.0, 4.0)]
     assert expected == rows_before_and_after_flush(session, f"SELECT a, b FROM {device}")
